@@ -1,11 +1,19 @@
 //! Compose files. A project with a known language only takes its processes, variables and databases from one, which
-//! this file does. Otherwise, the whole file is the application: read `application`, then `service`.
+//! this file does. Otherwise, the whole file is the application: read `application`.
 
 mod application;
+mod commands;
 mod databases;
+mod document;
+mod environment;
 mod mounts;
+mod network;
+mod process;
+mod scope;
+mod secrets;
 mod service;
-mod variables;
+mod sites;
+mod templates;
 
 use std::rc::Rc;
 
@@ -19,8 +27,9 @@ use super::docker::{DEFAULT_PORT, with_port};
 use super::draft::{Draft, Process, Program, WEB};
 use crate::draft::database::Database;
 
+pub use application::ComposeOptions;
 pub(super) use application::draft;
-pub use variables::ComposeSettings;
+pub use environment::ComposeSettings;
 
 /// The names of the file, in the order in which Docker looks for them.
 pub(super) const FILES: [&str; 4] = [

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use common::application::keep::KeptPath;
 use common::manifest::{runtime, service, variable_name};
+use common::secret::SecretFormat;
 use serde_json::Value;
 
 use super::{ComposeSettings, DetectedProject, Needs};
@@ -36,6 +37,8 @@ pub(super) struct Draft {
     pub(super) release_type: Option<String>,
     /// The settings that a compose file needs.
     pub(super) settings: ComposeSettings,
+    /// The secrets that the cluster generates.
+    pub(super) secrets: BTreeMap<String, SecretFormat>,
     /// The variables that must be generated or asked for.
     pub(super) needs: Needs,
     /// Conclusions that no other field shows, each after its place.
@@ -211,6 +214,7 @@ impl Draft {
             apt: BTreeMap::new(),
             release_type: None,
             settings: ComposeSettings::default(),
+            secrets: BTreeMap::new(),
             needs: Needs::default(),
             conclusions: Vec::new(),
             is_translated: false,

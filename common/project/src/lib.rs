@@ -60,10 +60,10 @@ use toml::de::{DeTable, DeValue};
 
 use draft::Draft;
 
-pub use compose::ComposeSettings;
+pub use compose::{ComposeOptions, ComposeSettings};
 pub use diagnosis::{Failed, diagnose, fixed_port, is_debug_page};
 pub use draft::write::without_suggestions;
-pub use needs::{Existing, Needs};
+pub use needs::{Existing, ExistingType, Needs};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -137,6 +137,8 @@ pub struct Source<'a> {
     pub approach: Approach,
     /// The existing parts of the application; none if it runs without a plan.
     pub existing: Option<&'a Existing>,
+    /// The choices for a compose file.
+    pub compose: ComposeOptions<'a>,
 }
 
 /// The files that a project is built from. An application keeps being built as it was first.

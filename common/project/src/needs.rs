@@ -39,6 +39,23 @@ pub struct Existing {
     pub services: BTreeMap<String, String>,
     /// The paths that it keeps, once it has had a release. From then on, it gets no further databases.
     pub kept: Option<Vec<KeptPath>>,
+    /// The types of its current release, by their names.
+    pub types: BTreeMap<String, ExistingType>,
+    /// The names of its services.
+    pub databases: BTreeSet<String>,
+    /// The variables that those set.
+    pub service_variables: BTreeSet<String>,
+}
+
+/// A type of an application's current release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ExistingType {
+    /// True if it has hostnames; none if the cluster is too old to say.
+    pub is_public: Option<bool>,
+    /// The port in its own network.
+    pub port: Option<u16>,
+    /// True for a service of a compose file that gets all variables of the application.
+    pub shares_variables: bool,
 }
 
 /// The variables whose values cannot be in a manifest.

@@ -106,6 +106,7 @@ impl Fixture {
             suggested_keep: Vec::new(),
             clean: false,
             unless_unchanged: false,
+            backup: false,
             suggested_services: Vec::new(),
         };
         let key = format!(

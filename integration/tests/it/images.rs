@@ -374,60 +374,83 @@ async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -
     Ok(())
 }
 
+/// A store, a migration that needs it, a seed, a site that needs the migration, and a cache.
+const STACK: &str = r#"services:
+  web:
+    image: busybox:${TAG:-1}
+    command: sh -c 'mkdir /srv && wget -qO /srv/index.html http://my_api/ && echo $$(cat /shared/conf) $${#0} >> /srv/index.html && exec httpd -f -h /srv' ${ADMIN_PASSWORD}
+    ports: ["8080:80"]
+    environment: {CACHE: "redis://cache", GREETING: "${WORD}, ${WHO:-world}", PORT: 5432}
+    volumes: ["shared:/shared:ro"]
+    configs: [{source: site, target: /shared/conf}]
+    depends_on: {setup: {condition: service_completed_successfully}}
+  my_api:
+    image: busybox:1
+    command: httpd -f -h /data
+    volumes: ["shared:/data"]
+  store:
+    image: busybox:1
+    command: httpd -f -p 81 -h /www
+    volumes: ["./page.txt:/www/index.html:ro"]
+    healthcheck: {test: "wget -qO- http://localhost:81/", interval: 1m30s}
+    restart: always
+  setup:
+    image: busybox:1
+    command: [sh, -c, "wget -qO /data/index.html http://$$0:81/", store]
+    volumes: ["shared:/data"]
+    depends_on: {store: {condition: service_healthy}}
+  seed:
+    image: busybox:1
+    command: sh -c 'echo seed >> /data/seeds'
+    volumes: ["shared:/data"]
+    restart: "no"
+  cache:
+    image: redis:7
+configs: {site: {content: "${STATE:-configured}"}}
+"#;
+
 #[tokio::test]
 async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name() -> Result<()>
 {
     require(&[need::REDIS]);
     let (dev, _registry) = cluster().await?;
-    let compose = r#"services:
-  web:
-    image: busybox:${TAG:-1}
-    command: sh -c 'mkdir /srv && wget -qO /srv/index.html http://my_api/ && exec httpd -f -h /srv'
-    ports: ["8080:80"]
-    environment: {REDIS_HOST: cache, GREETING: "${WORD}, ${WHO:-world}"}
-    depends_on: {my_api: {condition: service_healthy}, setup: {condition: service_completed_successfully}}
-  my_api:
-    image: busybox:1
-    command: httpd -f -h /data
-    expose: [80]
-    volumes: ["shared:/data"]
-    healthcheck: {test: [CMD, test, -f, /data/index.html], interval: 1m30s}
-  setup:
-    image: busybox:1
-    command: cp /page /data/index.html
-    volumes: ["shared:/data", "./page.txt:/page:ro"]
-  cache:
-    image: redis:7
-"#;
     let files = [
-        ("compose.yaml", compose),
+        ("compose.yaml", STACK),
         (".env", "WORD=hello\n"),
+        (".gitignore", "page.txt\n"),
         ("page.txt", "migrated\n"),
     ];
 
     deploy(&dev, "stack", &files).await?.success()?;
 
-    assert_eq!(page(&dev, "stack").await?, "migrated\n");
+    assert_eq!(page(&dev, "stack").await?, "migrated\nconfigured 32\n");
+    let private = dev.get("my-api.stack.default.localhost", "/").await?;
+    assert_eq!(private.status, 404);
+    let status = pm(&dev, "status stack").await?;
+    assert_eq!(status.matches("completed").count(), 2, "{status}");
+    let inside = async |name: &str, script: &str| {
+        let words = ["run", "stack", "--type", name, "--", "sh", "-c", script];
+        anyhow::Ok(dev.pm(&words).await?.success()?.stdout)
+    };
+    let script = "echo $GREETING $PORT ${CACHE%%:*}; echo PING | nc -w 1 cache 6379 | cut -c1-7; touch /shared/x 2>&1; cat /shared/seeds";
     assert_eq!(
-        dev.get("my-api.stack.default.localhost", "/").await?.status,
-        404
+        inside("web", script).await?,
+        "hello, world 5432 redis\n-NOAUTH\ntouch: /shared/x: Read-only file system\nseed\n"
     );
-    let script = r#"echo $GREETING $REDIS_PORT ${#REDIS_PASSWORD} | cut -c1-17; echo PING | nc -w 1 $REDIS_HOST 6379 | cut -c1-7"#;
-    let output = dev
-        .pm(&["run", "stack", "--", "sh", "-c", script])
-        .await?
-        .success()?
-        .stdout;
-    assert_eq!(output, "hello, world 6379\n-NOAUTH\n");
+    let leaked = "env | grep -E 'WORD|CACHE|REDIS|redis|PM_SETTING' | wc -l";
+    assert_eq!(inside("my-api", leaked).await?, "0\n");
+    let unset = ["env", "unset", "stack", "ADMIN_PASSWORD"];
+    let refused = dev.pm(&unset).await?.failure()?.stderr;
+    assert!(refused.contains("requires a value"), "{refused}");
     let again = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?;
     let notices = again.success()?.stderr;
     assert!(notices.contains("stay as they are: WORD;"), "{notices}");
-    let privileged = format!("{compose}  other:\n    image: busybox:1\n    privileged: true\n");
-    let refused = deploy(&dev, "stack", &[("compose.yaml", &privileged)])
+    let privileged = "services:\n  other:\n    image: busybox:1\n    privileged: true\n";
+    let refused = deploy(&dev, "stack", &[("compose.yaml", privileged)])
         .await?
         .failure()?;
     assert!(
-        refused.stderr.contains("compose.yaml:22: `privileged`"),
+        refused.stderr.contains("compose.yaml:4: `privileged`"),
         "{}",
         refused.stderr
     );

@@ -1,60 +1,72 @@
-//! A compose file as one application: its services become types with images, and its databases services of the cluster.
+//! A compose file as one application, whose services become types with images.
+//!
+//! ```text
+//! document, scope ─► templates ─► secrets ─► databases ─► sites ─► each service: process, mounts, commands,
+//!                                                                  environment, network
+//! ```
 
-use common::application::image::is_http_port;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use common::application::image::Capability;
+use common::application::image::interpolation::names;
 use common::manifest::tree::Node;
-use serde_json::json;
+use common::secret::Secret;
 
-use super::super::draft::{Draft, Process, label};
-use super::super::{Source, Unknown, check_names};
+use super::super::draft::{Draft, Program};
+use super::super::{Existing, Source, Unknown, check_names};
+use super::databases::Replacements;
+use super::document::Document;
+use super::mounts::{inline_template, warn_nested};
+use super::scope::{ENV_FILE, FILE_LIST, Scope};
 use super::service::Service;
-use super::variables::Variables;
-use super::{databases, load, services_of};
+use super::sites::Site;
+use super::templates::Template;
+use super::{FILES, environment, secrets, templates};
+
+/// The most services: as many as a manifest has types.
+const SERVICES_MAX: usize = 100;
+
+/// The user's choices for a compose file, and the application that it was deployed as.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ComposeOptions<'a> {
+    /// The public services, each as `SERVICE` or `SERVICE:PORT`; `none` for none.
+    pub public: &'a [String],
+    /// The profiles to enable.
+    pub profiles: &'a [String],
+    /// The existing parts of the application, if they are known.
+    pub existing: Option<&'a Existing>,
+}
+
+/// A compose file, and what has been decided about it.
+pub(super) struct Translation<'a> {
+    pub(super) source: &'a Source<'a>,
+    pub(super) document: Document,
+    pub(super) scope: Scope,
+    pub(super) template: Template,
+    /// True if all types share the application's variables, because an earlier `pm` deployed it, or the cluster is old.
+    pub(super) is_shared: bool,
+    /// The services that do not become types.
+    left_out: Vec<String>,
+    pub(super) replaced: Replacements,
+    pub(super) sites: Vec<Site>,
+    /// The warnings about variables that were written to the manifest as empty.
+    unset: RefCell<Vec<String>>,
+}
 
 /// The draft for the compose file of a project.
 pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
-    let (file, root) =
-        load(source).ok_or_else(|| Unknown("there is no compose file".to_owned()))?;
-    let root = root.map_err(Unknown)?;
-    if let Some(entry) = root.entry("include") {
-        return Err(Unknown(format!(
-            "{file}:{}: `include` is not supported: {MERGE}",
-            entry.position.line
-        )));
-    }
+    let file = FILES.iter().find(|file| source.has(file));
+    let file = file.ok_or_else(|| Unknown("there is no compose file".to_owned()))?;
     let mut draft = Draft::new(name);
-    let variables = Variables::read(source)?;
-    let mut services = Vec::new();
-    for entry in services_of(&root) {
-        let service = Service::read(file, entry, source, &variables)?;
-        if service
-            .node
-            .get("profiles")
-            .is_some_and(|list| !list.items().is_empty())
-        {
-            draft.notice(format!(
-                "{}: `{}` is left out, because it has `profiles`",
-                service.cause, entry.key
-            ));
-        } else {
-            services.push(service);
-        }
-    }
-    let (servers, services): (Vec<_>, Vec<_>) = services
-        .into_iter()
-        .partition(|one| databases::plugin(one).is_some());
-    databases::add(&servers, &services, &mut draft)?;
-    for service in &services {
-        let mut process = service.process(&root, &mut draft)?;
-        connect(service, &services, &mut process, &mut draft)?;
-        draft.processes.push(process);
-    }
-    for service in &services {
-        service.shield_variables(&mut draft);
-    }
+    let mut translation = Translation::read(file, source, &mut draft)?;
+    let (managed, replaced) = translation.replace_databases(&mut draft)?;
+    translation.left_out.extend(managed);
+    translation.replaced = replaced;
+    translation.sites = translation.choose_sites(&mut draft)?;
+    translation.add_processes(&mut draft)?;
     if draft.processes.is_empty() {
-        return Err(Unknown(format!(
-            "{file} has no service to run, apart from databases"
-        )));
+        return Err(Unknown(format!("{file}:1: there is no service to run")));
     }
     // Commands run in the first type by default.
     draft
@@ -65,118 +77,182 @@ pub(in super::super) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, 
         .iter()
         .filter(|path| path.contains("compose.override.") && !path.contains('/'))
     {
-        draft.notice(format!(
-            "{other} is not read, because it is usually for development"
-        ));
+        if translation.scope.value(FILE_LIST).is_none() {
+            draft.notice(format!(
+                "{other} is not read, because it is usually for development: COMPOSE_FILE={file}:{other} in {ENV_FILE} adds it"
+            ));
+        }
     }
     check_names(&draft)?;
     Ok(draft)
 }
 
-/// The advice for files that consist of several.
-pub(super) const MERGE: &str = "`docker compose config` prints everything as one file";
-
-/// Decides whether a type is public, private, a worker or a release command, and what it waits for.
-fn connect(
-    service: &Service<'_>,
-    all: &[Service<'_>],
-    process: &mut Process,
-    draft: &mut Draft,
-) -> Result<(), Unknown> {
-    let others = || all.iter().filter(|other| other.name != service.name);
-    if others()
-        .any(|other| other.condition_for(service.name) == Some("service_completed_successfully"))
-    {
-        if let Some(first) = draft.release_type.replace(process.name.clone()) {
-            let reason = format!(
-                "{}: `{first}` and `{}` must both complete first, but only one can",
-                service.cause, service.name
-            );
-            return Err(Unknown(reason + ": join their commands"));
+impl<'a> Translation<'a> {
+    fn read(file: &str, source: &'a Source<'a>, draft: &mut Draft) -> Result<Self, Unknown> {
+        let mut scope = Scope::read(&draft.name, source)?;
+        let mut document = Document::read(file, source, &mut scope)?;
+        if document.services.len() > SERVICES_MAX {
+            return Err(Unknown(format!(
+                "{file}:1: there are more than {SERVICES_MAX} services"
+            )));
         }
-        (process.is_worker, process.quantity) = (true, Some(0));
-        return Ok(());
-    }
-    let published = service.ports("ports");
-    let public = published
-        .iter()
-        .copied()
-        .min_by_key(|port| (!is_http_port(*port), *port != 80))
-        .filter(|port| is_http_port(*port) && may_be_public(service, all));
-    let mentions: Vec<Option<u16>> = others().flat_map(|other| other.mentions(service)).collect();
-    let port = public.or_else(|| {
-        mentions
+        for service in &mut document.services {
+            service.environment = environment::declared(service, &scope);
+        }
+        let mut types = source
+            .compose
+            .existing
             .iter()
-            .copied()
-            .flatten()
-            .chain(service.ports("expose"))
-            .chain(published.clone())
-            .next()
-    });
-    let port = port.or_else(|| service.value("PORT")?.parse().ok());
-    // Behind a proxy of its own, which is configured by labels, a service publishes no port.
-    let is_public =
-        public.is_some() || service.has_proxy_labels() || all.len() == 1 && published.is_empty();
-    let is_dependency = others().any(|other| other.condition_for(service.name).is_some());
-    let is_twin = service.node.get("command").is_some()
-        && others().any(|other| other.origin() == service.origin());
-    process.is_worker =
-        !is_public && port.is_none() && mentions.is_empty() && (is_twin || !is_dependency);
-    if !process.is_worker {
-        process.keys.extend(port.map(|port| ("port", port.into())));
-        process
-            .keys
-            .extend((!is_public).then_some(("public", false.into())));
+            .flat_map(|one| one.types.values());
+        let is_shared =
+            !source.supports(Capability::Compose) || types.any(|one| one.shares_variables);
+        let mut template = Template::default();
+        if !is_shared {
+            template = templates::read(file, source, &mut document.services, &mut scope)?;
+            let resources = document.services.iter().flat_map(|service| {
+                ["configs", "secrets"]
+                    .into_iter()
+                    .flat_map(|kind| service.items(kind).map(move |(_, node)| (kind, node)))
+            });
+            let files = resources.filter_map(|(kind, node)| {
+                inline_template(
+                    document
+                        .resource(kind, node.get("source").unwrap_or(node).text()?)?
+                        .1,
+                )
+            });
+            let files: Vec<String> = files.collect();
+            secrets::generate(&document.services, &files, &mut scope);
+            for service in &mut document.services {
+                secrets::leave_out_empty(service, &scope);
+            }
+        }
+        let mut translation = Self {
+            source,
+            document,
+            scope,
+            template,
+            is_shared,
+            left_out: Vec::new(),
+            replaced: Replacements::new(),
+            sites: Vec::new(),
+            unset: RefCell::default(),
+        };
+        translation.left_out = translation.disabled_services(draft);
+        Ok(translation)
     }
-    for other in published.iter().filter(|other| Some(**other) != public) {
-        draft.notice(format!(
-            "{}: port {other} of `{}` is not reachable from outside: each type has one public port, which serves HTTP and is not only for 127.0.0.1",
-            service.cause, service.name
-        ));
-    }
-    let after: Vec<String> = others()
-        .filter(|other| service.condition_for(other.name).is_some())
-        .map(|other| label(other.name))
-        .collect();
-    let aliases: Vec<String> = service
-        .names()
-        .into_iter()
-        .filter(|name| *name != process.name)
-        .collect();
-    for (key, names) in [("after", after), ("aliases", aliases)] {
-        process
-            .keys
-            .extend((!names.is_empty()).then(|| (key, json!(names))));
-    }
-    Ok(())
-}
 
-/// False for a service that publishes its ports only to the machine, such as a search server or an administration tool.
-/// If no service publishes more, they were behind a proxy, and the first one that no other waits for is the site.
-fn may_be_public(service: &Service<'_>, all: &[Service<'_>]) -> bool {
-    let sites = || {
-        all.iter()
-            .filter(|one| one.ports("ports").into_iter().any(is_http_port))
-    };
-    let is_needed =
-        |one: &Service<'_>| sites().any(|other| other.condition_for(one.name).is_some());
-    !service.is_local()
-        || sites().all(Service::is_local)
-            && sites()
-                .find(|one| !is_needed(one))
-                .is_some_and(|first| first.name == service.name)
-}
+    /// The services that become types.
+    pub(super) fn running(&self) -> impl Iterator<Item = &Service> {
+        let all = self.document.services.iter();
+        all.filter(|service| !self.left_out.contains(&service.name))
+    }
 
-/// The texts of a list, the keys of a mapping, or a single text.
-pub(super) fn names_in(node: Option<&Node>) -> Vec<&str> {
-    let node = node.into_iter();
-    let names = node.flat_map(|node| {
-        let keys = node.entries().iter().map(|entry| entry.key.as_str());
-        node.items()
+    /// The services of profiles that are not enabled. Unless profiles are named, those that run stay.
+    fn disabled_services(&self, draft: &mut Draft) -> Vec<String> {
+        let options = &self.source.compose;
+        let listed = self
+            .scope
+            .value("COMPOSE_PROFILES")
+            .filter(|_| options.profiles.is_empty());
+        let listed = listed.iter().flat_map(|all| all.split(',')).map(str::trim);
+        let enabled: Vec<&str> = options
+            .profiles
             .iter()
-            .filter_map(|item| item.text())
-            .chain(keys)
-            .chain(node.text())
-    });
-    names.collect()
+            .map(String::as_str)
+            .chain(listed)
+            .collect();
+        let mut disabled = Vec::new();
+        for service in &self.document.services {
+            let profiles: Vec<&str> = service
+                .items("profiles")
+                .filter_map(|(_, node)| Node::text(node))
+                .collect();
+            let is_running = options.existing.is_some_and(|one| {
+                one.types.contains_key(&service.label()) || one.databases.contains(&service.label())
+            });
+            let is_enabled = profiles.contains(&"")
+                || enabled
+                    .iter()
+                    .any(|one| *one == "*" || profiles.contains(one))
+                || enabled.is_empty() && is_running;
+            if let Some(profile) = profiles.first().filter(|_| !is_enabled) {
+                draft.notice(format!(
+                    "{}: `{}` is left out: `--compose-profile {profile}` adds it",
+                    service.cause, service.name
+                ));
+                disabled.push(service.name.clone());
+            }
+        }
+        disabled
+    }
+
+    fn add_processes(&self, draft: &mut Draft) -> Result<(), Unknown> {
+        let mut all = Vec::new();
+        for service in self.running() {
+            self.check_keys(service, draft)?;
+            all.push((service, self.mounts(service, draft)?));
+        }
+        warn_nested(&all, draft);
+        let mut used = BTreeSet::new();
+        for (service, mounts) in all {
+            let (mut process, mut keys) = self.process(service, mounts)?;
+            self.add_commands(service, &mut keys, draft)?;
+            self.add_variables(service, (&mut process, &mut keys), draft)?;
+            self.connect(service, (&mut process, &mut keys), draft)?;
+            used.extend(self.record_settings(&process, &keys, draft));
+            process.program = Program::Image(keys);
+            draft.processes.push(process);
+        }
+        self.unset
+            .take()
+            .into_iter()
+            .for_each(|text| draft.warn(text));
+        // A `git push` has no `.env`, but must deploy the same files.
+        let files = self.scope.local.get_key_value(FILE_LIST);
+        draft
+            .settings
+            .values
+            .extend(files.map(|(name, value)| ((None, name.clone()), Secret::new(value.clone()))));
+        secrets::add_to_manifest(&used, &self.scope, draft);
+        let networks = |service: &Service| {
+            service
+                .pairs(&["networks"])
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect::<BTreeSet<_>>()
+        };
+        if self.running().any(|one| {
+            self.running().any(|other| {
+                networks(one) != networks(other) && networks(one).is_disjoint(&networks(other))
+            })
+        }) {
+            draft.notice("all services reach each other, even those on different `networks`");
+        }
+        Ok(())
+    }
+
+    /// A text with the values of its variables, for a key that the cluster does not fill.
+    pub(super) fn literal(&self, template: &str, cause: &str) -> Result<String, Unknown> {
+        let filled = self.scope.fill(template);
+        if let Some(name) = names(template)
+            .iter()
+            .find(|name| self.scope.is_hidden(name))
+        {
+            return Err(Unknown(format!(
+                "{cause} would show the secret `{name}` to everyone who sees the application, or needs a value that only the cluster has: pass it under `environment`"
+            )));
+        }
+        for name in &filled.missing {
+            let text =
+                format!("{cause} uses `{name}`, which {ENV_FILE} does not set, so it is empty");
+            self.unset.borrow_mut().push(text);
+        }
+        match filled.required.first() {
+            Some(name) => Err(Unknown(format!(
+                "{cause} requires `{name}`: set it in {ENV_FILE}"
+            ))),
+            None => Ok(filled.text),
+        }
+    }
 }

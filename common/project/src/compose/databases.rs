@@ -1,218 +1,393 @@
-//! Replaces the database servers of a compose file with services of the cluster, which have other credentials.
+//! Replaces a database server of a compose file with a managed one, where that changes nothing but the credentials.
+//!
+//! Their uses are found by value. In any doubt, the server's image runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use common::manifest::service::{POSTGRES, REDIS};
+use common::application::image::Capability;
+use common::manifest::service::{self, MYSQL, POSTGRES, REDIS};
+use common::manifest::tree::Node;
 
 use super::super::Unknown;
 use super::super::draft::Draft;
-use super::service::{Service, relative};
-use crate::draft::database::{Database, PARTS};
+use super::application::Translation;
+use super::service::Service;
+use crate::draft::database::Database;
 
-/// The publishers whose images are the plain servers. Others add extensions, so their images run as they are.
-const PUBLISHERS: [&str; 4] = ["", "library", "bitnami", "valkey"];
+/// An official image that a managed server can replace.
+struct Product {
+    image: &'static str,
+    plugin: &'static str,
+    port: u16,
+    /// The number of leading parts of a version that are its major version.
+    major_parts: usize,
+    /// The prefixes of its variables, and the endings of those with the user, the password and the database.
+    prefixes: &'static [&'static str],
+    endings: [&'static str; 3],
+    /// The directory of its data; none if a managed server does not back it up.
+    data: Option<&'static str>,
+}
 
-/// Parts of the names of variables that belong to an SQL database …
-const SQL_KEYWORDS: [&str; 6] = ["DB", "DATABASE", "POSTGRES", "PG", "SQL", "MARIA"];
-
-/// … unless they have one of these.
-const NON_SQL_KEYWORDS: [&str; 10] = [
-    "ROOT", "PGADMIN", "REDIS", "MONGO", "INFLUX", "LDAP", "SMTP", "TEST", "HOST", "TABLE",
+const PRODUCTS: [Product; 3] = [
+    Product {
+        image: "postgres",
+        plugin: POSTGRES,
+        port: 5432,
+        major_parts: 1,
+        prefixes: &["POSTGRES_"],
+        endings: ["USER", "PASSWORD", "DB"],
+        data: Some("/var/lib/postgresql"),
+    },
+    Product {
+        image: "mariadb",
+        plugin: MYSQL,
+        port: 3306,
+        major_parts: 2,
+        prefixes: &["MARIADB_", "MYSQL_"],
+        endings: ["USER", "PASSWORD", "DATABASE"],
+        data: Some("/var/lib/mysql"),
+    },
+    Product {
+        image: "redis",
+        plugin: REDIS,
+        port: 6379,
+        major_parts: 1,
+        prefixes: &[],
+        endings: [""; 3],
+        data: None,
+    },
 ];
 
-/// The endings of the variables that are set even if the file leaves them to their defaults.
-const IMPLIED: [&str; 6] = ["USER", "USERNAME", "PASS", "PASSWORD", "NAME", "DATABASE"];
+/// The keys of a server that do not change how it works.
+const PLAIN_KEYS: &str = "container_name environment expose healthcheck image labels logging networks ports restart volumes";
 
-/// The plugin that replaces a service, if it is a database server.
-pub(super) fn plugin(service: &Service<'_>) -> Option<&'static str> {
-    let image = service
-        .text("image")
-        .filter(|_| service.node.get("build").is_none())?;
-    let (publisher, name) = image
-        .split('@')
-        .next()?
-        .rsplit_once('/')
-        .unwrap_or(("", &image));
-    let publisher = publisher
-        .trim_start_matches("docker.io")
-        .trim_start_matches('/');
-    Database::plugin_of(name.split([':', '@']).next()?).filter(|_| PUBLISHERS.contains(&publisher))
+/// The keys of a service's credentials, in the order of [`Product::endings`].
+const CREDENTIALS: [&str; 3] = ["username", "password", "database"];
+
+/// New templates, by service and variable.
+pub(super) type Replacements = BTreeMap<(String, String), String>;
+
+/// A server, with the templates of its user, password and database.
+struct Server<'a> {
+    service: &'a Service,
+    product: &'static Product,
+    credentials: [String; 3],
 }
 
-/// Adds the `servers`, each with the variables by which the other services find it.
-pub(super) fn add(
-    servers: &[Service<'_>],
-    users: &[Service<'_>],
-    draft: &mut Draft,
-) -> Result<(), Unknown> {
-    let has_one_sql_server = servers
-        .iter()
-        .filter(|one| plugin(one) != Some(REDIS))
-        .count()
-        == 1;
-    for (server, plugin) in servers
-        .iter()
-        .filter_map(|server| Some((server, plugin(server)?)))
-    {
-        let mut database = Database::new(server.name, plugin, &server.cause);
-        for user in users {
-            let values: Vec<_> = user
-                .values()
-                .map(|(name, value)| (name.to_owned(), Some(value)))
-                .collect();
-            for host in server.names().into_iter().rev() {
-                database.name = host;
-                database.adopt(&values);
+impl Translation<'_> {
+    /// Adds the managed databases. Returns the names of the services that they replace, and the changes to the others.
+    pub(super) fn replace_databases(
+        &self,
+        draft: &mut Draft,
+    ) -> Result<(Vec<String>, Replacements), Unknown> {
+        let (mut replaced, mut replacements) = (Vec::new(), Replacements::new());
+        let existing = self.source.compose.existing;
+        for service in self.running() {
+            let name = service.label();
+            if existing.is_some_and(|one| one.types.contains_key(&name)) {
+                continue;
             }
-            let uses_it =
-                user.condition_for(server.name).is_some() || !user.mentions(server).is_empty();
-            if uses_it && has_one_sql_server && plugin != REDIS {
-                adopt_by_name(&mut database, user);
-            }
+            let is_kept = existing.is_some_and(|one| one.databases.contains(&name));
+            let found = if is_kept && self.is_shared {
+                // The first translation gave all types its variables.
+                draft.explain(
+                    &service.cause,
+                    format!("`{name}` stays a service of the cluster"),
+                );
+                Some(Replacements::new())
+            } else {
+                self.replace_database(service, is_kept, draft)?
+            };
+            replaced.extend(found.is_some().then(|| service.name.clone()));
+            replacements.extend(found.into_iter().flatten());
         }
-        add_implied(&mut database);
-        check_addresses(&database, server, users, draft)?;
-        let (name, reason) = (server.name, &server.cause);
-        if !database
-            .env
-            .values()
-            .any(|template| template.contains("{password}") || template == "{url}")
-        {
-            draft.warn(format!(
-                "{reason}: `{name}` gets another password, and no variable seems to pass it on: run `pm init`, and name the application's variables under `env` of the service"
-            ));
-        }
-        if super::application::names_in(server.node.get("volumes"))
-            .iter()
-            .any(|one| one.contains("initdb"))
-        {
-            draft.warn(format!("{reason}: the scripts that initialize `{name}` do not run: use `pm service import APP {name}`"));
-        }
-        if plugin == POSTGRES {
-            report_unused_data(server, draft);
-        }
-        draft.databases.push(database);
+        Ok((replaced, replacements))
     }
-    Ok(())
-}
 
-/// Explains how to carry over the data that a replaced PostgreSQL has in a directory of this machine.
-fn report_unused_data(server: &Service<'_>, draft: &mut Draft) {
-    let mounts = server.items("volumes").filter_map(|node| {
-        let field = |key: &str| server.interpolate(node.get(key)?);
-        server
-            .interpolate(node)
-            .or_else(|| Some(format!("{}:{}", field("source")?, field("target")?)))
-    });
-    for mount in mounts {
-        let (source, target) = mount.split_once(':').unwrap_or_default();
-        let is_data = target.starts_with("/var/lib/postgresql") || target.starts_with("/bitnami");
-        if !is_data || !source.starts_with(['.', '/', '~']) {
-            continue;
-        }
-        let (name, cause) = (server.name, &server.cause);
-        let text = format!(
-            "{cause}: `{name}` does not use any data in {source}: to carry it over, run `docker compose exec -T {name} pg_dump -U USER DATABASE | pm service import APP {name}`"
+    /// Adds the managed database for a service, unless its image must run. One that `is_kept` has data already.
+    fn replace_database(
+        &self,
+        service: &Service,
+        is_kept: bool,
+        draft: &mut Draft,
+    ) -> Result<Option<Replacements>, Unknown> {
+        let (name, cause, image) = (
+            service.label(),
+            &service.cause,
+            service.product(&self.scope),
         );
-        // A directory that seems empty may have data too: usually only the container's user can read it.
-        if relative(source).is_some_and(|path| (server.source.has_entries)(&path)) {
-            draft.warn(text);
-        } else {
-            draft.notice(text);
-        }
-    }
-}
-
-/// The variables of a database apply to all types, so none of them may use one for another server.
-fn check_addresses(
-    database: &Database,
-    server: &Service<'_>,
-    users: &[Service<'_>],
-    draft: &mut Draft,
-) -> Result<(), Unknown> {
-    let addresses = database
-        .env
-        .iter()
-        .filter(|(_, template)| template.contains("{hostname}") || *template == "{url}");
-    let mut paths = BTreeSet::new();
-    for (variable, user) in
-        addresses.flat_map(|(variable, _)| users.iter().map(move |user| (variable, user)))
-    {
-        let Some(value) = user.value(variable).filter(|value| !value.is_empty()) else {
-            continue;
+        let plugin = Database::plugin_of(&image);
+        let product = PRODUCTS
+            .iter()
+            .find(|one| one.image == image || is_kept && Some(one.plugin) == plugin);
+        let server = product.map(|product| self.server(service, product));
+        let mut found = Replacements::new();
+        let uses = server
+            .as_ref()
+            .map_or(Ok(()), |server| self.find_uses(server, &mut found));
+        let is_running = self
+            .source
+            .compose
+            .existing
+            .is_some_and(|one| !one.types.is_empty());
+        let checked = match &server {
+            Some(_) if is_running && !is_kept => {
+                Err("the application is running already".to_owned())
+            }
+            Some(server) => self.check_server(server).and(uses),
+            None => {
+                Err("only the official PostgreSQL, MariaDB and Redis can be replaced".to_owned())
+            }
         };
-        let address = value
-            .split_once("://")
-            .map_or(&*value, |(_, rest)| rest)
-            .rsplit('@')
-            .next()
-            .unwrap_or_default();
-        let mut parts = address.split(['/', '?']);
-        let host = parts
-            .next()
-            .and_then(|host| host.split(':').next())
-            .unwrap_or_default()
-            .trim_end_matches('.');
-        if !server
-            .names()
-            .iter()
-            .any(|name| name.eq_ignore_ascii_case(host))
-        {
-            return Err(Unknown(format!(
-                "{}: `{variable}` of `{}` leads to another server than `{}`, but an application has one value for it: deploy that service from a separate compose file",
-                user.cause, user.name, server.name
-            )));
+        match checked {
+            Ok(()) => {}
+            Err(doubt) if !is_kept => {
+                if plugin.is_some() {
+                    draft.explain(
+                        cause,
+                        format!("`{name}` is not a managed database: {doubt}"),
+                    );
+                }
+                return Ok(None);
+            }
+            Err(doubt) if found.is_empty() => {
+                return Err(Unknown(format!(
+                    "{cause}: the managed database `{name}` has the application's data, but no service would get its credentials, and {doubt}: undo the change, or rename the service to run its image with no data"
+                )));
+            }
+            Err(doubt) => draft.warn(format!(
+                "{cause}: `{name}` stays a managed database, which has its data, although {doubt}"
+            )),
         }
-        paths.extend(parts.next().map(str::to_owned));
+        for (user, variable) in found.keys() {
+            draft.explain(
+                cause,
+                format!("{variable} of `{user}` gets the credentials of the managed `{name}`"),
+            );
+        }
+        if let Some(managed) = product.and_then(|product| service::server(product.plugin)) {
+            draft.explain(cause, format!("the account of `{name}` is not a superuser; `x-managed: false` in a new application runs the image"));
+            draft
+                .databases
+                .push(Database::new(&name, managed.managed, cause));
+        }
+        Ok(Some(found))
     }
-    if paths.len() > 1 {
-        draft.warn(format!("{}: all URLs of `{}` lead to one database, although they name several: clearing one clears all", server.cause, server.name));
-    }
-    Ok(())
-}
 
-/// Takes over variables such as `DB_USER` or `database__connection__password`.
-fn adopt_by_name(database: &mut Database, user: &Service<'_>) {
-    for (variable, _) in user.values() {
-        let name = variable.to_ascii_uppercase();
-        let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-        // `TMDB_USER` is not about a database.
-        let is_sql = name.split('_').any(|word| {
-            SQL_KEYWORDS
+    fn server<'a>(&self, service: &'a Service, product: &'static Product) -> Server<'a> {
+        let [user, password, database] = product.endings.map(|ending| {
+            let mut names = product
+                .prefixes
                 .iter()
-                .any(|part| word.starts_with(part) || word == "MYSQL")
+                .map(|prefix| format!("{prefix}{ending}"));
+            names.find_map(|name| Some(self.scope.expand(service.environment.get(&name)?)))
         });
-        let part = PARTS.iter().find(|(suffix, _)| name.ends_with(suffix));
-        if let Some((_, template)) =
-            part.filter(|(suffix, _)| is_sql && !has(&NON_SQL_KEYWORDS) && name != *suffix)
-        {
-            database.set(variable, template);
+        let user = user.unwrap_or_else(|| "postgres".to_owned());
+        let database = database.unwrap_or_else(|| user.clone());
+        Server {
+            service,
+            product,
+            credentials: [user, password.unwrap_or_default(), database],
         }
+    }
+
+    /// Fails with the way in which a managed server would differ.
+    fn check_server(
+        &self,
+        Server {
+            service, product, ..
+        }: &Server<'_>,
+    ) -> Result<(), String> {
+        let image = service.text(&["image"], &self.scope).unwrap_or_default();
+        let name = image
+            .trim_start_matches("docker.io/")
+            .trim_start_matches("library/");
+        let tag = name
+            .strip_prefix(product.image)
+            .ok_or("it is not the official image")?;
+        let major = |version: &str| {
+            let parts = version.trim_start_matches(':').split(['.', '-', '@']);
+            parts
+                .take(product.major_parts)
+                .collect::<Vec<_>>()
+                .join(".")
+        };
+        let runtime = service::server(product.plugin).map(|server| server.runtime);
+        let runtimes = self
+            .source
+            .runtimes
+            .iter()
+            .filter(|one| Some(&*one.plugin) == runtime);
+        let versions = runtimes.map(|one| major(&one.version));
+        let versions: Vec<String> = versions
+            .filter(|one| one.starts_with(|first: char| first.is_ascii_digit()))
+            .collect();
+        if self.is_shared || versions.is_empty() || !self.source.supports(Capability::Network) {
+            return Err("no cluster with such a server is known".to_owned());
+        } else if let Some(other) = versions.iter().find(|version| **version != major(tag)) {
+            return Err(format!(
+                "the cluster has version {other}, and the file asks for {image}"
+            ));
+        } else if service.name != service.label() {
+            return Err("a managed one cannot have its name".to_owned());
+        }
+        let mut keys = service.entries().map(|(_, entry)| &entry.key);
+        let is_credential = |name: &&String| {
+            let mut endings = product
+                .prefixes
+                .iter()
+                .filter_map(|prefix| name.strip_prefix(prefix));
+            endings.any(|ending| {
+                product.endings.contains(&ending) || ending.ends_with("ROOT_PASSWORD")
+            })
+        };
+        let option = keys.find(|key| PLAIN_KEYS.split_whitespace().all(|plain| plain != *key));
+        if let Some(option) =
+            option.or_else(|| service.environment.keys().find(|name| !is_credential(name)))
+        {
+            return Err(format!("it has `{option}`"));
+        }
+        // A directory may have data already.
+        let is_data_volume = |node: &Node| {
+            let (source, target) = node
+                .text()
+                .and_then(|text| text.split_once(':'))
+                .unwrap_or_default();
+            !source.contains(['/', '.', '$'])
+                && product.data.is_some_and(|data| target.starts_with(data))
+        };
+        if service
+            .items("volumes")
+            .all(|(_, node)| is_data_volume(node))
+        {
+            Ok(())
+        } else {
+            Err("it has scripts, settings or data in its mounts".to_owned())
+        }
+    }
+
+    /// Finds the variables with the credentials of a server. Fails if a service may use it in another way.
+    fn find_uses(&self, server: &Server<'_>, found: &mut Replacements) -> Result<(), String> {
+        let names = server.service.names(&self.document.services, &self.scope);
+        let [_, password, _] = &server.credentials;
+        let is_trace = |text: &str| {
+            let mut words =
+                text.split(|one: char| !one.is_ascii_alphanumeric() && !"-_".contains(one));
+            words.any(|word| names.iter().any(|name| name == word))
+                || !password.is_empty() && text.contains(password)
+        };
+        let mut result = Ok(());
+        for user in self.running().filter(|one| one.name != server.service.name) {
+            let values = user
+                .environment
+                .iter()
+                .map(|(name, template)| (name.as_str(), self.scope.expand(template)));
+            let mut values: BTreeMap<&str, String> = values.collect();
+            let replaced = server.replace_in(&mut values);
+            let mounts = self.mounts(user, &mut Draft::new("")).unwrap_or_default();
+            let files = mounts
+                .files
+                .values()
+                .filter_map(|path| (self.source.read)(path));
+            let commands = user
+                .commands()
+                .into_iter()
+                .map(|one| self.scope.expand(one));
+            let mut others = values
+                .into_values()
+                .chain(commands)
+                .chain(mounts.contents.values().cloned())
+                .chain(files);
+            if others.any(|text| is_trace(&text) || is_trace(&self.scope.fill(&text).text))
+                || user.items("env_file").next().is_some() && !self.template.has_env_file
+                || replaced.is_empty() && user.condition_for(&server.service.name).is_some()
+            {
+                result = Err(format!(
+                    "`{}` may use it in a way that its variables do not show",
+                    user.name
+                ));
+            }
+            found.extend(
+                replaced
+                    .into_iter()
+                    .map(|(name, value)| ((user.name.clone(), name.to_owned()), value)),
+            );
+        }
+        if found.is_empty() {
+            result = result.and_then(|()| Err("no variable has its credentials".to_owned()));
+        }
+        result
     }
 }
 
-/// Sets the credentials that go with a variable for the host. The application's defaults would not work.
-fn add_implied(database: &mut Database) {
-    let hosts = database
-        .env
-        .iter()
-        .filter(|(_, template)| template.starts_with("{hostname}"));
-    let prefixes = hosts.filter_map(|(name, _)| {
-        ["HOSTNAME", "HOST", "SERVER"]
+impl Server<'_> {
+    fn reference(&self, key: &str) -> String {
+        format!("${{{{services.{}.{key}}}}}", self.service.name)
+    }
+
+    /// Takes the variables that lead to it from `values`, and returns those that change.
+    fn replace_in<'a>(&self, values: &mut BTreeMap<&'a str, String>) -> BTreeMap<&'a str, String> {
+        let urls = values
             .iter()
-            .find_map(|end| name.strip_suffix(end))
-    });
-    for prefix in prefixes
-        .filter(|prefix| !prefix.is_empty())
-        .map(str::to_owned)
-        .collect::<Vec<_>>()
-    {
-        if database.plugin == REDIS {
-            database.set(&format!("{prefix}HOST_PASSWORD"), "{password}");
-            continue;
+            .filter_map(|(name, value)| Some((*name, self.replace_url(value)?)));
+        let mut replaced: BTreeMap<&str, String> = urls.collect();
+        let host = &self.service.name;
+        let addresses = [host.clone(), format!("{host}:{}", self.product.port)];
+        let only = |is_wanted: &dyn Fn(&String) -> bool| {
+            let mut names = values.iter().filter(|(_, value)| is_wanted(value));
+            names
+                .next()
+                .filter(|_| names.next().is_none())
+                .map(|(name, _)| *name)
+        };
+        // Each value must occur once, or a variable could have it by chance.
+        let parts = self
+            .credentials
+            .each_ref()
+            .map(|part| only(&|value| value == part && !part.is_empty()));
+        if let (Some(host), [Some(user), Some(password), Some(database)]) =
+            (only(&|value| addresses.contains(value)), parts)
+            && BTreeSet::from([host, user, password, database]).len() == 4
+            && [user, password, database]
+                .iter()
+                .all(|name| name.split('_').next() == host.split('_').next())
+        {
+            // Its name and its usual port lead to a managed server too.
+            values.remove(host);
+            replaced.extend(
+                [user, password, database]
+                    .into_iter()
+                    .zip(CREDENTIALS.map(|key| self.reference(key))),
+            );
         }
-        for (suffix, template) in PARTS.iter().filter(|(suffix, _)| IMPLIED.contains(suffix)) {
-            database.set(&format!("{prefix}{suffix}"), template);
+        values.retain(|name, _| !replaced.contains_key(name));
+        replaced
+    }
+
+    /// The template for a value that is a URL with exactly its credentials.
+    fn replace_url(&self, value: &str) -> Option<String> {
+        let (scheme, rest) = value.split_once("://")?;
+        let [user, password, database] = &self.credentials;
+        let is_redis = self.product.plugin == REDIS;
+        let login = if is_redis {
+            String::new()
+        } else {
+            format!("{user}:{password}@")
+        };
+        let rest = rest
+            .strip_prefix(&login)?
+            .strip_prefix(&self.service.name)?;
+        let path = rest
+            .strip_prefix(&format!(":{}", self.product.port))
+            .unwrap_or(rest);
+        if is_redis {
+            return (scheme == "redis" && ["", "/", "/0"].contains(&path))
+                .then(|| self.reference("url"));
         }
+        let options = path.strip_prefix('/')?.strip_prefix(database)?;
+        let [user, password, database] = CREDENTIALS.map(|key| self.reference(key));
+        let [host, port] = ["hostname", "port"].map(|key| self.reference(key));
+        (options.is_empty() || options.starts_with('?'))
+            .then(|| format!("{scheme}://{user}:{password}@{host}:{port}/{database}{options}"))
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::pattern::{capture, pattern};
+
 /// An instruction, which may span several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Instruction {
@@ -16,11 +18,23 @@ pub(super) struct Instruction {
 pub(super) fn read(text: &str) -> Vec<Instruction> {
     let mut instructions: Vec<Instruction> = Vec::new();
     let mut is_continued = false;
+    let mut delimiter = None;
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim();
+        if let Some(end) = delimiter.filter(|_| !is_continued) {
+            delimiter = (end != text).then_some(end);
+            // No translation knows this instruction, which stands for the lines of a here-document.
+            instructions.extend(delimiter.is_none().then(|| Instruction {
+                name: "<<".to_owned(),
+                rest: String::new(),
+                line,
+            }));
+            continue;
+        }
         if text.is_empty() || text.starts_with('#') {
             continue;
         }
+        delimiter = delimiter.or_else(|| capture(pattern!(r#"\s<<-?["']?([A-Za-z]\w*)"#), text));
         let (part, continues) = match text.strip_suffix('\\') {
             Some(part) => (part.trim_end(), true),
             None => (text, false),

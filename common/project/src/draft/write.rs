@@ -46,6 +46,12 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
         )?;
     }
     variables(text, "  ", &draft.env)?;
+    if !draft.secrets.is_empty() {
+        writeln!(text, "  secrets:   # generated, unless they are set")?;
+    }
+    for (name, format) in &draft.secrets {
+        writeln!(text, "    {name}: {}", quoted(&format.to_string()))?;
+    }
     if !draft.apt.is_empty() {
         writeln!(text, "  apt:")?;
     }
@@ -166,7 +172,7 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
             )?;
             return keys
                 .iter()
-                .try_for_each(|(key, value)| writeln!(text, "        {key}: {value}"));
+                .try_for_each(|(key, value)| image_parameter(text, key, value));
         }
     };
     let language = language.map(|language| (language.plugin, language.version.as_str()));
@@ -186,6 +192,20 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
         "      parameters: {{{parameter}: {}{limit}}}",
         quoted(&value)
     )
+}
+
+/// Writes a parameter of an image. Each of its variables and files gets a line.
+fn image_parameter(text: &mut String, key: &str, value: &serde_json::Value) -> fmt::Result {
+    let entries = value
+        .as_object()
+        .filter(|all| !all.is_empty() && ["environment", "contents"].contains(&key));
+    let Some(entries) = entries else {
+        return writeln!(text, "        {key}: {value}");
+    };
+    writeln!(text, "        {key}:")?;
+    entries
+        .iter()
+        .try_for_each(|(name, value)| writeln!(text, "          {}: {value}", quoted_name(name)))
 }
 
 fn variables(text: &mut String, indent: &str, all: &BTreeMap<String, String>) -> fmt::Result {

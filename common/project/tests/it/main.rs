@@ -1,6 +1,8 @@
 //! The manifests that are concluded from the files of projects.
 
 #[cfg(test)]
+mod compose;
+#[cfg(test)]
 mod containers;
 #[cfg(test)]
 mod databases;

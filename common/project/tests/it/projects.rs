@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use project::{Approach, DetectedProject, Existing, Source, Unknown, recognise};
+use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Unknown, recognise};
 
 pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
     detect_on(files, &[])
@@ -31,6 +31,28 @@ pub(crate) fn detect_with(
     approach: Approach,
     existing: Option<&Existing>,
 ) -> Result<DetectedProject, Unknown> {
+    detect_for(
+        files,
+        runtimes,
+        (approach, existing),
+        ComposeOptions::default(),
+    )
+}
+
+pub(crate) fn detect_compose(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+    compose: ComposeOptions<'_>,
+) -> Result<DetectedProject, Unknown> {
+    detect_for(files, runtimes, (Approach::Compose, None), compose)
+}
+
+fn detect_for(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+    (approach, existing): (Approach, Option<&Existing>),
+    compose: ComposeOptions<'_>,
+) -> Result<DetectedProject, Unknown> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
     let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
     let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());
@@ -47,6 +69,7 @@ pub(crate) fn detect_with(
         },
         approach,
         existing,
+        compose,
     };
     recognise("My shop!", &source)
 }
