@@ -1,6 +1,6 @@
-//! Lists the files of the manual for `src/embedded_manual.rs`, so that a new page is served without being registered.
+//! Lists the files of the manual and of the catalog, so that a new page or recipe need not be registered.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
@@ -10,6 +10,7 @@ fn main() -> io::Result<()> {
             .ok_or(io::ErrorKind::NotFound)
     };
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
+    fs::write(variable("OUT_DIR")?.join("catalog.rs"), catalog(&root)?)?;
     let mut paths = vec![PathBuf::from("README.md")];
     let mut directories = vec![PathBuf::from("docs")];
     while let Some(directory) = directories.pop() {
@@ -36,4 +37,20 @@ fn main() -> io::Result<()> {
         variable("OUT_DIR")?.join("manual.rs"),
         format!("&[{entries}]"),
     )
+}
+
+/// The expression for the texts of all recipes.
+fn catalog(root: &Path) -> io::Result<String> {
+    println!("cargo::rerun-if-changed=../manifests/catalog");
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(root.join("manifests/catalog"))? {
+        let name = entry?.file_name();
+        if Path::new(&name).extension().is_some_and(|end| end == "yml") {
+            entries.push(format!(
+                "include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/../manifests/catalog/\", {name:?})),"
+            ));
+        }
+    }
+    entries.sort();
+    Ok(format!("&[{}]", entries.concat()))
 }

@@ -18,9 +18,9 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
     agent, audit, cert, cluster, completions, console, cron, definitions, delete, deploy, dev,
-    domain, env, git, init, job, keep, log_drain, login, logs, machine, man_pages, new, node,
-    notify, offer, open, promote, publish, registry, release, repository, restart, rollback, route,
-    rules, run, runtime, scale, service, set, status, token, top, up, usage, user, validate,
+    domain, env, git, init, install, job, keep, log_drain, login, logs, machine, man_pages, new,
+    node, notify, offer, open, promote, publish, registry, release, repository, restart, rollback,
+    route, rules, run, runtime, scale, service, set, status, token, top, up, usage, user, validate,
     what_if, why, workspace,
 };
 use crate::connection::access::GlobalArguments;
@@ -135,6 +135,8 @@ pub(crate) enum Verb {
     Validate(validate::ValidateArguments),
     /// Deploy a directory, archive, repository or image as a new release.
     Deploy(deploy::DeployArguments),
+    /// Install a ready application from the catalog, or update it.
+    Install(install::InstallArguments),
     /// Show one application, or all applications of the workspace.
     Status(status::StatusArguments),
     /// Show how busy applications or nodes are, until you press `q` or Ctrl-C.
@@ -284,6 +286,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Init(verb) => init::run(&verb, output),
         Verb::New(verb) => new::run(&verb, output),
         Verb::Validate(verb) => validate::run(&verb, output),
+        Verb::Install(verb) => wait(install::run(&verb, global)),
         Verb::Deploy(verb) => wait(deploy::run(&verb, global)),
         Verb::Status(verb) => with_connection(global, &verb, status::run),
         Verb::Top(verb) => with_connection(global, &verb, top::run),

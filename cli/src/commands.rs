@@ -15,6 +15,7 @@ pub(crate) mod domain;
 pub(crate) mod env;
 pub(crate) mod git;
 pub(crate) mod init;
+pub(crate) mod install;
 pub(crate) mod job;
 pub(crate) mod keep;
 pub(crate) mod log_drain;

@@ -57,7 +57,7 @@ instances:
       version: "3.11"
       parameters:
         # The server and the worker share a queue in local files, so they run in one instance.
-        launch_command: monofy gunicorn --bind=0.0.0.0:%(port)d --workers=2 bugsink.wsgi ||| bugsink-runsnappea
+        launch_command: monofy gunicorn --bind=0.0.0.0:%(port)d --workers=2 bugsink.wsgi '|||' bugsink-runsnappea
         start_timeout: 60
     startup:
       - plugin: paasmaker.startup.shell

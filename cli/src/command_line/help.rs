@@ -55,7 +55,7 @@ pub(super) const EVERYDAY: [(&str, &str); 8] = [
 const SECTIONS: [(&str, &str); 5] = [
     (
         "Applications",
-        "init set release scale stop start cron repository app",
+        "install init set release scale stop start cron repository app",
     ),
     ("Data and traffic", "service keep domain route"),
     ("Monitoring", "why top job notify console"),

@@ -6,7 +6,7 @@ use crate::connection::review::Review;
 
 /// The verbs whose only effect is a change with a comparison.
 const VERBS: &str =
-    "deploy rollback restart scale keep set stop start promote publish undelete apply";
+    "deploy install rollback restart scale keep set stop start promote publish undelete apply";
 
 /// The same below other verbs.
 const SUBVERBS: [(&str, &str); 10] = [

@@ -39,8 +39,10 @@ use crate::projects::recognition::ApproachArguments;
 use crate::projects::revision;
 use crate::projects::source::Source;
 use crate::terminal::output::Output;
+use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
 
+pub(crate) use self::needs::ask;
 pub(crate) use self::output::DeployOutput;
 pub(crate) use self::start::superseded_error;
 
@@ -48,14 +50,14 @@ pub(crate) use self::start::superseded_error;
 #[derive(Clone, Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct DeployArguments {
-    /// The directory or archive to deploy, the address of a repository, or an image with its tag; `-` reads an archive from
-    /// standard input.
+    /// The directory, archive or compose file to deploy, the address of a repository or a compose file, or an image with
+    /// its tag; `-` reads an archive from standard input.
     #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
     /// The manifest [default: manifest.yml in the directory].
     #[arg(long, value_name = "PATH", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) manifest: Option<PathBuf>,
-    /// Deploy only this directory of the repository or archive.
+    /// Deploy only this directory or compose file of the repository or archive.
     #[arg(long, value_name = "PATH")]
     pub(crate) dir: Option<String>,
     /// The application's name. A manifest with another name is refused.
@@ -93,15 +95,21 @@ pub(crate) struct DeployArguments {
     /// Start the new release next to the current one, without making it current.
     #[arg(long)]
     pub(crate) no_promote: bool,
+    /// Stop the application and back up its data first, and go back to both if the new release fails.
+    #[arg(long, conflicts_with = "no_promote")]
+    pub(crate) backup: bool,
     /// Print the job, and return immediately instead of waiting.
     #[arg(long)]
     pub(crate) detach: bool,
     /// The commit that must still be current when the deployment begins, because the new one follows it.
     #[arg(skip)]
     pub(crate) follows: Option<String>,
-    /// The image that the user named, for which `directory` has a manifest.
+    /// The image or recipe that the user named, for which `directory` has a manifest.
     #[arg(skip)]
     pub(crate) image: Option<String>,
+    /// The catalog that a recipe comes from.
+    #[arg(skip)]
+    pub(crate) origin: Option<Origin>,
     /// The condition under which nothing is deployed.
     #[arg(skip)]
     pub(crate) skips: Skip,
@@ -301,7 +309,7 @@ fn deploy_action(directory: &Path) -> String {
 }
 
 /// An application of the workspace; none if it does not exist yet.
-async fn find(
+pub(crate) async fn find(
     connection: &Connection,
     name: &ApplicationName,
 ) -> CommandResult<Option<ApplicationView>> {
@@ -347,7 +355,7 @@ async fn deploy_checked(
         .filter(|origin| !has_manifest || !matches!(origin, Origin::Path { .. }));
     let package = Package::pack(connection, &arguments.directory, &manifest, &action).await?;
     let request = DeployRequest {
-        origin,
+        origin: arguments.origin.clone().or(origin),
         ..request(connection, arguments, &manifest, &package)
     };
     let start = Start {
@@ -406,6 +414,7 @@ fn request(
         suggested_keep,
         suggested_services,
         clean: arguments.clean,
+        backup: arguments.backup,
         unless_unchanged: arguments.skips == Skip::SameFiles,
         source: package.reference.digest.clone(),
         promote: !arguments.no_promote,
@@ -476,6 +485,14 @@ async fn await_deployment(
         };
         (deployed.job, deployed.version) = (Some(view.job.id), view.job.version_number);
         deployed.urls = view.urls;
+        if view.job.is_safe_update() {
+            let typed = with_workspace(application.as_str(), &connection.workspace);
+            connection.inform(&format!(
+                "the data from before the update is the newest set in `pm service show {typed}`"
+            ));
+        } else if arguments.backup && !is_first {
+            connection.inform("warning: nothing was backed up: the application has no database or files of its own");
+        }
         if is_first && is_recognized {
             first_start::check_front_page(connection, application, &deployed.urls).await;
         }

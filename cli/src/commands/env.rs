@@ -243,6 +243,11 @@ async fn change(
             names.join(", ")
         ));
     }
+    for name in &changed.unused {
+        connection.inform(&format!(
+            "notice: no type uses {name}, because each has only its own variables: add --type TYPE, or refer to `${{{name}}}` under `environment`"
+        ));
+    }
     if let Some(started) = &changed.job {
         return finish(connection, started, &action, target.detach).await;
     }

@@ -15,7 +15,7 @@ use project::{DetectedProject, Needs};
 
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
-use crate::projects::recognition::{ApproachArguments, RecognitionOptions, recognise};
+use crate::projects::recognition::{ApproachArguments, recognise};
 use crate::projects::revision;
 use crate::projects::source::Source;
 use crate::terminal::output::Output;
@@ -104,12 +104,17 @@ fn detect(
     name: Option<&ApplicationName>,
     action: &str,
 ) -> CommandResult<DetectedProject> {
-    let mut detected = recognise(
-        directory,
-        name,
-        RecognitionOptions::new(arguments.approach.chosen().unwrap_or_default()),
-    )
-    .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
+    let detect = |flags: &ApproachArguments| {
+        recognise(directory, name, flags.options())
+            .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))
+    };
+    let mut detected = detect(&arguments.approach)?;
+    if let Some(chosen) = arguments
+        .approach
+        .ask_for_site(&detected.settings.site_choices, action)?
+    {
+        detected = detect(&chosen)?;
+    }
     let checked = manifest::parse(&detected.manifest).map_err(|faults| {
         CommandError::faults(
             code::MANIFEST_INVALID,
@@ -127,11 +132,24 @@ fn detect(
         let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
         detected.notices.insert(0, warning.to_owned());
     }
+    if detected
+        .reasons
+        .iter()
+        .any(|line| line.contains("not a managed database"))
+    {
+        detected.notices.push("if the application is running with a managed database already, its image starts empty: `pm deploy --dry-run` shows what would change".to_owned());
+    }
     if detected.manifest.contains(PLAN) {
         detected.notices.push("this is the plan for a new application: if it runs already, `pm deploy --dry-run` shows what would change, such as `keep`, `release` and `env`".to_owned());
     }
     if !detected.settings.values.is_empty() {
-        detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`, without those of databases".to_owned());
+        detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`".to_owned());
+    }
+    if !detected.settings.missing.is_empty() {
+        let names = Vec::from_iter(detected.settings.missing.iter().cloned()).join(" ");
+        detected.notices.push(format!(
+            "the compose file uses variables that are not set: {names}"
+        ));
     }
     let Needs {
         generated,

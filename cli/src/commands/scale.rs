@@ -216,11 +216,14 @@ mod tests {
             is_overloaded: false,
             is_moving: false,
             is_asleep: false,
+            is_completed: false,
             usage: None,
         };
         let mut web = InstanceTypeView {
             image: None,
             interpolates: false,
+            has_environment: false,
+            is_public: None,
             auto_update: false,
             port: None,
             name: "web".parse().unwrap(),

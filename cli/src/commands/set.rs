@@ -70,6 +70,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
         volumes: Vec::new(),
         values,
         no_promote: false,
+        backup: false,
     };
     let (id, action) = (
         connection.application(name).await?.id,

@@ -12,6 +12,8 @@ use common::size::ByteSize;
 use common::text::typed;
 use host::printable;
 
+use super::install::catalog::CatalogArguments;
+use super::install::describe_updates;
 use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
@@ -23,6 +25,8 @@ use crate::terminal::suggestion::{typed_application, with_workspace};
 pub(crate) struct StatusArguments {
     /// Only this application.
     application: Option<ApplicationName>,
+    #[command(flatten)]
+    pub(crate) catalog: CatalogArguments,
 }
 
 /// Shows one application, or all applications of the workspace.
@@ -33,7 +37,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             true => Vec::new(),
             false => last_output::collect(connection, &view, view.last_gone(1)).await,
         };
-        return connection.print(&view, |view| detail(view, &last_output));
+        return connection.print(&view, |view| {
+            let updates = describe_updates(
+                std::slice::from_ref(view),
+                &arguments.catalog,
+                &connection.workspace,
+            );
+            detail(view, &last_output) + &updates
+        });
     }
     let views = connection
         .client
@@ -62,7 +73,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             text.push_str(&backups(view));
             text.push_str(&expiry(view));
         }
-        text
+        text + &describe_updates(views, &arguments.catalog, &connection.workspace)
     })
 }
 
@@ -395,6 +406,8 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
                 let mark = if version.is_current { "*" } else { "" };
                 let mut state = if instance.is_asleep {
                     "asleep".to_owned()
+                } else if instance.is_completed {
+                    "completed".to_owned()
                 } else {
                     variant_name(&instance.state)
                 };

@@ -208,7 +208,7 @@ impl StepsShown {
 fn step_label(kind: JobKind, step: StepName) -> String {
     match (kind, step) {
         (JobKind::Deploy, StepName::Stop) => "data".to_owned(),
-        (JobKind::Delete, StepName::Package) => "backup".to_owned(),
+        (JobKind::Delete | JobKind::Deploy, StepName::Package) => "backup".to_owned(),
         _ if kind.is_about_data() => variant_name(&kind),
         _ => variant_name(&step),
     }

@@ -3,12 +3,14 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File};
-use std::io::Read as _;
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
-use project::{Approach, DetectedProject, Existing, Source, Unknown};
+use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Unknown};
+
+use crate::error::{CommandError, CommandResult};
 
 #[cfg(test)]
 mod tests;
@@ -30,6 +32,7 @@ pub(crate) struct RecognitionOptions<'a> {
     pub(crate) approach: Approach,
     /// The existing parts of the application; none if its needs must not be worked out.
     pub(crate) existing: Option<&'a Existing>,
+    pub(crate) compose: ComposeOptions<'a>,
 }
 
 impl RecognitionOptions<'_> {
@@ -39,11 +42,15 @@ impl RecognitionOptions<'_> {
             variables: BTreeMap::new(),
             services: BTreeMap::new(),
             kept: None,
+            types: BTreeMap::new(),
+            databases: BTreeSet::new(),
+            service_variables: BTreeSet::new(),
         };
         Self {
             runtimes: &[],
             approach,
             existing: Some(&NOTHING),
+            compose: ComposeOptions::default(),
         }
     }
 }
@@ -56,6 +63,7 @@ pub(crate) fn recognise(
         runtimes,
         approach,
         existing,
+        compose,
     }: RecognitionOptions<'_>,
 ) -> Result<DetectedProject, Unknown> {
     let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
@@ -92,6 +100,7 @@ pub(crate) fn recognise(
         parse_variables,
         approach,
         existing,
+        compose,
     };
     let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
     let name = name.map_or(&*dir_name, ApplicationName::as_str);
@@ -111,7 +120,7 @@ fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// The flags that choose which files of a project count.
-#[derive(Clone, Copy, Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct ApproachArguments {
     /// Run all services of the compose file, even if the project's language is known.
     #[arg(long, conflicts_with = "dockerfile")]
@@ -119,14 +128,65 @@ pub(crate) struct ApproachArguments {
     /// Build the Dockerfile, even if the project could run without an image.
     #[arg(long)]
     dockerfile: bool,
+    /// A service of the compose file that gets a hostname; repeat it for more, or give `none`.
+    #[arg(long, value_name = "SERVICE[:PORT]", conflicts_with = "dockerfile")]
+    public: Vec<String>,
+    /// A profile of the compose file to enable; may be repeated.
+    #[arg(long, value_name = "PROFILE", conflicts_with = "dockerfile")]
+    compose_profile: Vec<String>,
 }
 
 impl ApproachArguments {
     /// The approach that they ask for.
-    pub(crate) fn chosen(self) -> Option<Approach> {
-        self.compose
+    pub(crate) fn chosen(&self) -> Option<Approach> {
+        (self.compose || !self.public.is_empty() || !self.compose_profile.is_empty())
             .then_some(Approach::Compose)
             .or_else(|| self.dockerfile.then_some(Approach::Dockerfile))
+    }
+
+    /// The options for a new application on any cluster.
+    pub(crate) fn options(&self) -> RecognitionOptions<'_> {
+        RecognitionOptions {
+            compose: ComposeOptions {
+                public: &self.public,
+                profiles: &self.compose_profile,
+                existing: None,
+            },
+            ..RecognitionOptions::new(self.chosen().unwrap_or_default())
+        }
+    }
+
+    /// The same flags with the public service that the user chooses on the terminal; none if there is no choice.
+    pub(crate) fn ask_for_site(
+        &self,
+        choices: &[String],
+        action: &str,
+    ) -> CommandResult<Option<Self>> {
+        let Some(first) = choices.first() else {
+            return Ok(None);
+        };
+        let names = host::printable(&choices.join(", "));
+        let mut answer = String::new();
+        if io::stdin().is_terminal() && io::stderr().is_terminal() {
+            write!(
+                io::stderr(),
+                "Which service is the site? {names}, or none: "
+            )
+            .and_then(|()| io::stdin().read_line(&mut answer))
+            .map_err(|error| CommandError::file(action, &error))?;
+        }
+        if answer.trim().is_empty() {
+            let reason =
+                format!("the compose file does not say which of its services is the site: {names}");
+            let next = format!(
+                "add `--public {first}`, with `:PORT` if its image names none, or `--public none`"
+            );
+            return Err(CommandError::usage(action, reason).next(next));
+        }
+        Ok(Some(Self {
+            public: vec![answer.trim().to_owned()],
+            ..self.clone()
+        }))
     }
 }
 

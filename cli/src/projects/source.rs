@@ -1,5 +1,6 @@
 //! The source of a deployment: a directory, an archive, or a repository, which is fetched first.
 
+mod compose_file;
 mod credentials;
 mod folder;
 mod input;
@@ -11,6 +12,7 @@ use std::process::{Command, Stdio};
 
 use super::temporary::TemporaryDirectory;
 use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::session;
 
 pub(crate) use credentials::{Credentials, public_part};
 pub(crate) use folder::FolderArguments;
@@ -127,6 +129,10 @@ impl Source {
         commit: Option<&str>,
     ) -> CommandResult<Self> {
         let text = location.to_string_lossy();
+        let is_web = text.starts_with("https://") || text.starts_with("http://");
+        if is_web && compose_file::stem(&text).is_some() && !session::is_active() {
+            return Self::download_compose_file(&text);
+        }
         if is_repository(&text) {
             let wanted = RemoteRevision {
                 address: &text,
@@ -145,11 +151,11 @@ impl Source {
         let archive = ARCHIVES.iter().find(|(end, _)| name.ends_with(end));
         match archive {
             Some((end, unpack)) if location.is_file() => unpacked(location, end, unpack),
-            _ => Ok(Self {
+            _ => Ok(Self::from_compose_file(location)?.unwrap_or_else(|| Self {
                 directory: location.to_owned(),
                 is_repository: false,
                 fetched: None,
-            }),
+            })),
         }
     }
 }

@@ -7,6 +7,8 @@ mod bad_deployments;
 #[cfg(test)]
 mod builds;
 #[cfg(test)]
+mod catalog;
+#[cfg(test)]
 mod certificates;
 #[cfg(test)]
 mod chaos;

@@ -133,6 +133,7 @@ async fn update(
             .collect(),
         image: Some(reference.to_owned()),
         no_promote: arguments.no_promote,
+        backup: arguments.backup,
         volumes: arguments.volume.clone(),
     };
 

@@ -14,30 +14,30 @@ use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
 use common::workspace::PREVIEW_OF;
-use project::Existing;
+use project::{Existing, ExistingType};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::terminal::suggestion::with_workspace;
 
-/// The existing parts of an application. None if it runs without a plan, or if the cluster is too old for one.
+/// The existing parts of an application. The flag is false if it runs without a plan, or if the cluster is too old for one.
 pub(super) async fn existing(
     connection: &Connection,
     name: &ApplicationName,
     view: Option<&ApplicationView>,
     action: &str,
-) -> CommandResult<Option<Existing>> {
+) -> CommandResult<(Existing, bool)> {
     let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
     let empty = request(connection, name, Vec::new());
     // References in variables came with comparisons. A refusal of the empty change also shows that there are any.
-    if view.filter(has_run).is_none()
+    let is_old = view.filter(has_run).is_none()
         && matches!(
             connection.compare(&CHANGE, (), &empty, action).await,
             Ok(None)
-        )
-    {
-        return Ok(None);
+        );
+    if is_old {
+        return Ok((Existing::default(), false));
     }
     let all = connection.get(&workspaces::LIST, (), action).await?;
     let own = all.iter().find(|one| one.stub == connection.workspace);
@@ -69,7 +69,7 @@ pub(super) async fn existing(
         .variables
         .get(PLAN)
         .is_some_and(|value| value == "off");
-    Ok((is_planned && !is_off).then_some(existing))
+    Ok((existing, is_planned && !is_off))
 }
 
 /// All variables of an application.
@@ -89,6 +89,20 @@ async fn settings(
 /// Adds the settings and the services of an application.
 fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Existing) {
     existing.services = services(view).rev().collect();
+    existing.databases = services(view).map(|(_, name)| name).collect();
+    let release = view.current.or(view.previous);
+    let releases = view
+        .versions
+        .iter()
+        .filter(|one| Some(one.number) == release);
+    for one in releases.flat_map(|release| &release.instance_types) {
+        let existing_type = ExistingType {
+            is_public: one.is_public,
+            port: one.port,
+            shares_variables: one.interpolates && !one.has_environment,
+        };
+        existing.types.insert(one.name.to_string(), existing_type);
+    }
     for SettingView {
         name,
         value,
@@ -100,6 +114,10 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
         let pending = source
             .as_deref()
             .and_then(|source| source.strip_prefix("service "));
+        existing.databases.extend(pending.map(str::to_owned));
+        existing
+            .service_variables
+            .extend(pending.map(|_| name.to_string()));
         if let Some(service) =
             pending.filter(|own| view.services.iter().all(|one| one.name.as_str() != *own))
         {
@@ -177,7 +195,8 @@ pub(super) async fn provide(
     for (name, place) in &needs.required {
         connection.progress.clear();
         let label = format!("{place} needs {name}: ");
-        let value = ask(&label, name).map_err(|error| CommandError::file(action, &error))?;
+        let value = ask(&label, is_secret_name(name))
+            .map_err(|error| CommandError::file(action, &error))?;
         values.push((name, value, is_secret_name(name)));
     }
     for (name, length) in &needs.generated {
@@ -199,8 +218,8 @@ pub(super) async fn provide(
 }
 
 /// Reads a value on the terminal, without an echo if it is a secret.
-fn ask(label: &str, name: &str) -> io::Result<String> {
-    if is_secret_name(name) {
+pub(crate) fn ask(label: &str, is_secret: bool) -> io::Result<String> {
+    if is_secret {
         return rpassword::prompt_password(label);
     }
     io::Write::write_all(&mut io::stderr(), label.as_bytes())?;

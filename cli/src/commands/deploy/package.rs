@@ -53,18 +53,15 @@ impl Package {
         progress.spin("packing");
         let source = directory.to_owned();
         let has_manifest = manifest.reasons.is_empty();
+        let mounted = mounted_paths(&manifest.checked.spec);
+        let needed = mounted.clone();
         let (contents, git_ignored) = blocking(action, move || {
-            let contents = match has_manifest {
-                true => Contents::from_source(&source)?,
-                false => Contents::from_project(
-                    &source,
-                    &revision::listed_files(&source, &["--recurse-submodules"]),
-                )?,
-            };
+            let contents = list(&source, (!has_manifest).then_some(needed))?;
             let git_ignored = contents.git_ignored();
             Ok((contents, git_ignored))
         })
         .await?;
+        check_mounted(&contents, &mounted, action)?;
         let file = TemporaryFile::new().map_err(|error| {
             CommandError::file(format!("{action}: make a temporary file"), &error)
         })?;
@@ -144,6 +141,53 @@ impl Package {
         connection.progress.clear();
         is_uploaded
     }
+}
+
+/// The files of the source that images need. The first files of a volume are often ignored on purpose.
+fn mounted_paths(spec: &VersionSpec) -> Vec<PathBuf> {
+    let paths = spec.images().flat_map(|image| {
+        let files = image.files.iter();
+        files.filter(|(target, _)| image.volumes.iter().all(|one| one.path != **target))
+    });
+    paths.map(|(_, source)| PathBuf::from(source)).collect()
+}
+
+/// Lists a source. Without a manifest, .gitignore applies, but not to what git tracks or what is `mounted`.
+fn list(source: &Path, mounted: Option<Vec<PathBuf>>) -> Result<Contents, PackError> {
+    let Some(mut pending) = mounted else {
+        return Contents::from_source(source);
+    };
+    let mut needed = revision::listed_files(source, &["--recurse-submodules"]);
+    pending.retain(|path| path != Path::new("."));
+    while let Some(path) = pending.pop() {
+        // Packing reports what cannot be read.
+        let inside = source.join(&path);
+        let entries = inside.read_dir().ok().filter(|_| !inside.is_symlink());
+        pending.extend(
+            entries
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|entry| path.join(entry.file_name())),
+        );
+        needed.insert(path);
+    }
+    Contents::from_project(source, &needed)
+}
+
+/// Refuses a package with which an image could not start.
+fn check_mounted(contents: &Contents, mounted: &[PathBuf], action: &str) -> CommandResult {
+    mounted
+        .iter()
+        .find(|path| !contents.has(path))
+        .map_or(Ok(()), |path| {
+            let reason = format!(
+                "an image needs {}, which is missing or not deployed",
+                path.display()
+            );
+            Err(CommandError::new(code::FILE, action, reason)
+                .next(format!("add it, or remove its line from {PMIGNORE}")))
+        })
 }
 
 /// Notices about paths that sites forbid to everyone, because their rules cannot be evaluated.

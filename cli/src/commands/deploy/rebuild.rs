@@ -19,6 +19,7 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     let request = RebuildRequest {
         clean: arguments.clean,
         pull: arguments.pull,
+        backup: arguments.backup,
         promote: !arguments.no_promote,
     };
     let send = async || {

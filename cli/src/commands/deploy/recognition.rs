@@ -2,20 +2,20 @@
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
 use common::api::{ApplicationView, runtimes};
-use project::Approach;
+use project::{Approach, ComposeOptions};
 
 use super::{DeployArguments, deploy_action, find, needs};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::{self, Manifest};
-use crate::projects::recognition::RecognitionOptions;
+use crate::projects::recognition::{ApproachArguments, RecognitionOptions};
 
 pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> CommandResult<Manifest> {
     let directory = &arguments.directory;
     if directory.is_file() {
         let reason = format!("{} is a file", directory.display());
         return Err(CommandError::new(code::FILE, action, reason)
-            .next("name its directory, and use --manifest for a manifest with another name"));
+            .next("name its directory, and use --manifest for a manifest with another name, or COMPOSE_FILE in .env for a compose file"));
     }
     let path = arguments.manifest.as_ref().unwrap_or(directory);
     if let Some(alias) = &arguments.alias
@@ -29,14 +29,14 @@ pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> Comman
         {
             Err(CommandError::usage(
                 action,
-                "--compose and --dockerfile are for projects without a manifest",
+                "--compose, --public and --dockerfile are for projects without a manifest",
             ))
         }
-        Some(approach) => manifest::detect(
+        Some(_) => manifest::detect(
             action,
             directory,
             arguments.name.as_ref(),
-            RecognitionOptions::new(approach),
+            arguments.approach.options(),
         ),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
@@ -72,21 +72,30 @@ pub(super) async fn fit_runtimes(
     let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
     let name = &manifest.checked.spec.application;
-    let existing = needs::existing(connection, name, before.as_ref(), &action).await?;
+    let (existing, is_planned) =
+        needs::existing(connection, name, before.as_ref(), &action).await?;
     let approach = arguments
         .approach
         .chosen()
         .unwrap_or_else(|| approach_of(before.as_ref()));
-    manifest::detect(
-        &action,
-        &manifest.path,
-        arguments.name.as_ref(),
-        RecognitionOptions {
+    let detect = |flags: &ApproachArguments| {
+        let options = RecognitionOptions {
             runtimes: &runtimes,
             approach,
-            existing: existing.as_ref(),
-        },
-    )
+            existing: Some(&existing).filter(|_| is_planned),
+            compose: ComposeOptions {
+                existing: Some(&existing),
+                ..flags.options().compose
+            },
+        };
+        manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
+    };
+    let detected = detect(&arguments.approach)?;
+    connection.progress.clear();
+    let chosen = arguments
+        .approach
+        .ask_for_site(&detected.settings.site_choices, &action)?;
+    chosen.map_or(Ok(detected), |flags| detect(&flags))
 }
 
 /// The way in which an application has been built so far.

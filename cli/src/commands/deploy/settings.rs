@@ -11,7 +11,7 @@ use common::id::InstanceTypeName;
 use project::ComposeSettings;
 
 use crate::connection::Connection;
-use crate::error::{CommandError, CommandResult, code};
+use crate::error::CommandResult;
 use crate::projects::manifest::Manifest;
 use crate::terminal::suggestion::with_workspace;
 
@@ -38,7 +38,6 @@ pub(super) async fn import(
     let known = known.map_err(connection.failed(action))?;
     let is_new = |name: &&String| known.iter().all(|setting| setting.name.as_str() != *name);
     let typed = with_workspace(name.as_str(), &connection.workspace);
-    check_required(wanted.required.iter().filter(is_new), &typed, action)?;
     let differing = differing_names(connection, manifest, &known, action)
         .await
         .join(" ");
@@ -56,6 +55,8 @@ pub(super) async fn import(
         .collect();
     let mut changes = Vec::new();
     for ((instance_type, name), value) in values {
+        // Later deployments read this one.
+        let is_secret = name != "COMPOSE_FILE";
         let is_first = before.is_none_or(|view| view.current.is_none());
         let Some(name) = name.parse().ok().filter(|_| is_first) else {
             missing.push(name);
@@ -65,10 +66,10 @@ pub(super) async fn import(
             .as_deref()
             .and_then(|name| InstanceTypeName::parse(name).ok());
         changes.push(SettingChange {
+            is_secret,
             name,
             instance_type,
             value: Some(value.clone()),
-            is_secret: true,
         });
     }
     if !missing.is_empty() {
@@ -135,19 +136,4 @@ async fn differing_names(
         .into_iter()
         .filter(|one| matches!(one.part, Part::Variable));
     variables.map(|one| one.name).filter(is_in_files).collect()
-}
-
-/// Refuses a deployment if required variables have no value.
-fn check_required<'a>(
-    names: impl Iterator<Item = &'a String>,
-    typed: &str,
-    action: &str,
-) -> CommandResult {
-    let names: Vec<&str> = names.map(String::as_str).collect();
-    if names.is_empty() {
-        return Ok(());
-    }
-    let reason = format!("the compose file requires a value for {}", names.join(", "));
-    Err(CommandError::new(code::FILE, action, reason)
-        .next(format!("run `pm env set {typed} {}`", names.join(" "))))
 }

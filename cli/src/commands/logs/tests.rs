@@ -24,6 +24,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         is_overloaded: false,
         is_moving: false,
         is_asleep: false,
+        is_completed: false,
         usage: None,
     });
     VersionView {
@@ -38,9 +39,12 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         retreat: None,
         revision: None,
         is_untried: false,
+        recipe: None,
         instance_types: vec![InstanceTypeView {
             image: None,
             interpolates: false,
+            has_environment: false,
+            is_public: None,
             auto_update: false,
             port: None,
             name: "web".parse().unwrap(),

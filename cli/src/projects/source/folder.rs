@@ -41,7 +41,17 @@ impl Source {
             .next("correct --dir or --manifest")
         };
         if let Some(path) = &folder.directory {
-            let directory = resolve_within(&top, &top, path).filter(|found| found.is_dir());
+            let found = resolve_within(&top, &top, path);
+            if let Some(file) = found
+                .as_deref()
+                .map(Self::from_compose_file)
+                .transpose()?
+                .flatten()
+            {
+                *self = file;
+                return Ok(None);
+            }
+            let directory = found.filter(|found| found.is_dir());
             self.directory = directory.ok_or_else(|| missing("directory", path))?;
         }
         let find = |path: &String| {

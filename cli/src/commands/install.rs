@@ -1,0 +1,239 @@
+//! `pm install`: deploys a recipe of a catalog, after asking its questions.
+
+mod answers;
+pub(crate) mod catalog;
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use common::api::ApplicationView;
+use common::application::image::interpolation::interpolate;
+use common::id::{ApplicationName, WorkspaceStub};
+use common::recipe::RecipeVersion;
+use host::printable;
+use serde_json::json;
+
+use self::answers::Answers;
+use self::catalog::{Catalog, CatalogArguments, Entry};
+use super::deploy::{self, DeployArguments, DeployOutput};
+use crate::connection::Connection;
+use crate::connection::access::GlobalArguments;
+use crate::error::{CommandError, CommandResult, code};
+use crate::projects::manifest::MANIFEST_FILE;
+use crate::projects::temporary::TemporaryDirectory;
+use crate::terminal::output::{Output, table};
+use crate::terminal::suggestion::with_workspace;
+use crate::terminal::value;
+
+/// Arguments of `pm install`.
+#[derive(Debug, Args)]
+pub(crate) struct InstallArguments {
+    /// The recipe. Without one, all are listed.
+    recipe: Option<String>,
+    /// The application's name [default: that of the recipe].
+    #[arg(long, requires = "recipe")]
+    name: Option<ApplicationName>,
+    /// The answer to a question; may be repeated. For a password, give `-`, and the password on standard input.
+    #[arg(long = "set", value_name = "NAME=ANSWER", value_parser = value::pair, requires = "recipe")]
+    answers: Vec<(String, String)>,
+    /// Update the installed application to the recipe's version, after a backup.
+    #[arg(long, requires = "recipe")]
+    update: bool,
+    #[command(flatten)]
+    catalog: CatalogArguments,
+}
+
+/// Lists the recipes, or installs or updates one.
+pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) -> CommandResult {
+    let catalog = Catalog::open(&arguments.catalog)?;
+    let Some(wanted) = &arguments.recipe else {
+        return list(&catalog, Output::new(global.format));
+    };
+    let entry = catalog.find(wanted)?;
+    let name = arguments.name.as_ref().unwrap_or(&entry.recipe.id.name);
+    let verb = if arguments.update {
+        "update"
+    } else {
+        "install"
+    };
+    let action = format!("{verb} `{name}`");
+    let connection = Connection::to_workspace(global).await?;
+    let before = deploy::find(&connection, name).await?;
+    let installation = Installation {
+        connection: &connection,
+        entry,
+        name,
+        action: &action,
+    };
+    installation.check(before.as_ref(), arguments.update)?;
+    let answers = Answers::collect(&installation, before.as_ref(), &arguments.answers).await?;
+    let deployed = installation.deploy(&answers, arguments.update).await?;
+    let report = json!({
+        "application": name,
+        "version": deployed.version,
+        "job": deployed.job,
+        "urls": deployed.urls,
+        "recipe": entry.recipe.id,
+        "passwords": answers.generated,
+    });
+    connection.print(&report, |_| {
+        installation.describe(&deployed, &answers, arguments.update)
+    })
+}
+
+fn list(catalog: &Catalog, output: Output) -> CommandResult {
+    let recipes = catalog.entries().map(|entry| &entry.recipe);
+    let rows: Vec<[String; 3]> = recipes
+        .map(|one| {
+            [
+                one.id.name.to_string(),
+                one.id.version.clone(),
+                printable(&one.description),
+            ]
+        })
+        .collect();
+    let report = rows.iter().map(|[name, version, description]| {
+        json!({ "name": name, "version": version, "description": description })
+    });
+    output.result(&report.collect::<Vec<_>>(), |_| {
+        table(
+            &["RECIPE", "VERSION", "DESCRIPTION"],
+            rows.iter().map(|row| row.to_vec()),
+        )
+    })
+}
+
+/// The recipe of an application's current release.
+fn installed(view: &ApplicationView) -> Option<&RecipeVersion> {
+    let current = view.versions.iter().find(|version| version.is_current)?;
+    current.recipe.as_ref()
+}
+
+/// A line for each application whose recipe has a newer version.
+pub(super) fn describe_updates(
+    views: &[ApplicationView],
+    arguments: &CatalogArguments,
+    workspace: &WorkspaceStub,
+) -> String {
+    if views.iter().all(|view| installed(view).is_none()) {
+        return String::new();
+    }
+    let catalog = match Catalog::open(arguments) {
+        Ok(catalog) => catalog,
+        Err(error) => {
+            return format!(
+                "could not look for newer recipes: {}\n",
+                printable(&error.reason)
+            );
+        }
+    };
+    let lines = views.iter().filter_map(|view| {
+        let current = installed(view)?;
+        let entry = catalog.find(current.name.as_str()).ok();
+        let newest = &entry.filter(|entry| entry.is_origin_of(view))?.recipe.id;
+        let command = with_workspace(
+            &format!("{} --name {} --update", newest.name, view.name),
+            workspace,
+        );
+        newest.is_newer_than(current).then(|| {
+            format!(
+                "{}: version {} is available, and {} is installed: run `pm install {command}`\n",
+                view.name, newest.version, current.version
+            )
+        })
+    });
+    lines.collect()
+}
+
+/// A recipe, and the application that it becomes.
+struct Installation<'a> {
+    connection: &'a Connection,
+    entry: &'a Entry,
+    name: &'a ApplicationName,
+    action: &'a str,
+}
+
+impl Installation<'_> {
+    /// Refuses to replace another application, or to go back to an older version, whose data may be newer.
+    fn check(&self, before: Option<&ApplicationView>, is_update: bool) -> CommandResult {
+        let (name, wanted) = (self.name, &self.entry.recipe.id);
+        let refused = |reason: String| CommandError::new(code::FILE, self.action, reason);
+        let Some(before) = before.filter(|view| view.current.or(view.previous).is_some()) else {
+            return match is_update {
+                true => Err(refused(format!("`{name}` is not installed"))
+                    .next("name the application with --name, or leave out --update")),
+                false => Ok(()),
+            };
+        };
+        match installed(before).filter(|one| one.name == wanted.name) {
+            None => Err(refused(format!("`{name}` exists, and runs something else"))
+                .next("choose another name with --name")),
+            Some(_) if !self.entry.is_origin_of(before) => Err(refused(format!(
+                "`{name}` was installed from another catalog"
+            ))
+            .next("name that one with --catalog")),
+            Some(current) if !is_update => Err(refused(format!(
+                "version {} is installed already",
+                current.version
+            ))
+            .next("add --update to update it, or choose another name with --name")),
+            Some(current) if current.is_newer_than(wanted) => Err(refused(format!(
+                "version {} is installed, and the recipe has the older {}",
+                current.version, wanted.version
+            ))
+            .next("use a newer `pm` or catalog")),
+            Some(_) => Ok(()),
+        }
+    }
+
+    async fn deploy(&self, answers: &Answers, is_update: bool) -> CommandResult<DeployOutput> {
+        let failed = |error: std::io::Error| CommandError::file(self.action, &error);
+        let directory = TemporaryDirectory::new().map_err(failed)?;
+        std::fs::write(directory.path().join(MANIFEST_FILE), &self.entry.text).map_err(failed)?;
+        answers.store(self).await?;
+        let arguments = DeployArguments {
+            directory: directory.path().to_owned(),
+            alias: Some(self.name.clone()),
+            image: Some(format!("the recipe {}", self.entry.recipe.id.name)),
+            origin: self.entry.origin(),
+            backup: is_update,
+            ..DeployArguments::default()
+        };
+        deploy::deploy(self.connection, &arguments).await
+    }
+
+    fn describe(&self, deployed: &DeployOutput, answers: &Answers, is_update: bool) -> String {
+        let (name, recipe) = (self.name, &self.entry.recipe);
+        let verb = if is_update { "Updated" } else { "Installed" };
+        let url = deployed
+            .urls
+            .first()
+            .map_or("", |url| url.trim_end_matches('/'));
+        let mut lines = vec![format!(
+            "{verb} `{name}`: {} {}.",
+            recipe.id.name, recipe.id.version
+        )];
+        lines.extend(deployed.urls.iter().cloned());
+        if !is_update {
+            let typed = with_workspace(name.as_str(), &self.connection.workspace);
+            let own = BTreeMap::from([("URL", url), ("APP", &typed)]);
+            let steps = interpolate(&recipe.first_steps, &|key| {
+                let answer = answers.visible.get(key).map(String::as_str);
+                own.get(key).copied().or(answer).map(str::to_owned)
+            });
+            lines.extend(steps.text.lines().map(printable));
+        }
+        for (key, password) in &answers.generated {
+            lines.push(format!(
+                "{key} is {}. It is shown only now.",
+                password.reveal()
+            ));
+        }
+        for key in &answers.earlier_passwords {
+            lines.extend((!is_update).then(|| {
+                format!("{key} was set before: `pm run {name} -- printenv {key}` shows it.")
+            }));
+        }
+        lines.join("\n")
+    }
+}
