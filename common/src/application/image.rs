@@ -73,7 +73,7 @@ impl Capability {
         match self {
             Self::Images | Self::Compose => "a newer `pm`",
             Self::Network => {
-                "iproute2 and nftables (`pm runtime add network`), or passt if the agent is not root"
+                "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"
             }
             Self::Buildah => "buildah (`pm runtime add buildah`) and an agent that runs as root",
             Self::Apt => "apt-get and an agent that runs as root",

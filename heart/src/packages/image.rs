@@ -11,8 +11,9 @@ pub(crate) mod volumes;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, fchown};
 use std::path::Path;
+use std::sync::Once;
 use std::time::SystemTime;
 
 use common::application::image::{Capability, ImageConfig, ImageSpec};
@@ -223,11 +224,12 @@ fn read_small(file: File) -> io::Result<Vec<u8>> {
 pub(crate) fn supports_own_networks() -> bool {
     let has = |name| find_tool(name).is_some();
     let has_tun = || {
-        File::options()
-            .read(true)
-            .write(true)
-            .open("/dev/net/tun")
-            .is_ok()
+        static WARNING: Once = Once::new();
+        let opened = File::options().read(true).write(true).open("/dev/net/tun");
+        if let Err(error) = &opened {
+            WARNING.call_once(|| tracing::warn!(%error, "passt is installed, but own networks do not work, because this user cannot open /dev/net/tun: run `sudo chmod 666 /dev/net/tun`, and restart the agent"));
+        }
+        opened.is_ok()
     };
     has("ip")
         && if geteuid().is_root() {

@@ -16,13 +16,30 @@ use super::shim::{
 };
 use crate::machine::clock::wall_clock;
 use crate::machine::directories::WorkDirectory;
-use crate::sandbox::LimitEvents;
+use crate::sandbox::{LimitEvents, Sandbox};
 
 /// The exit codes of a shell whose command cannot be executed or does not exist; `env` has the same.
 const NOT_EXECUTED: [i32; 2] = [126, 127];
 
 /// A shell whose command was ended by a signal exits with this plus the signal's number.
 const SHELL_SIGNALS: i32 = 128;
+
+/// Words with which programs report a failed change of an owner or a user. `gosu` says "switching to".
+const USER_SWITCHES: [&str; 10] = [
+    "chown",
+    "ownership",
+    "setuid",
+    "setgid",
+    "setresuid",
+    "setresgid",
+    "setgroups",
+    "initgroups",
+    "set groups",
+    "switching to",
+];
+
+/// The kernel's errors for an ID that does not exist, and for `setgroups` without root.
+const REFUSALS: [&str; 2] = ["invalid argument", "operation not permitted"];
 
 /// How a run ended.
 #[derive(Debug)]
@@ -71,6 +88,15 @@ impl End {
                 description.push_str(", and printed nothing");
             }
             let cause = record.and_then(|record| cause(record, stored.as_ref()?));
+            let sandbox = stored
+                .as_ref()
+                .and_then(|stored| stored.specification.sandbox.as_ref());
+            let has_failed = record.is_some_and(
+                |record| matches!(record.ending, Ending::Exited { code } if code != 0),
+            );
+            let cause = missing_users(sandbox.filter(|_| has_failed), &output_tail)
+                .map(str::to_owned)
+                .or(cause);
             description.extend(cause.map(|cause| format!(": {cause}")));
         }
         Self {
@@ -202,6 +228,21 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     }
 }
 
+/// The cause and the remedy, if the output of a failed image shows that it needs more users than its sandbox has.
+pub(super) fn missing_users(sandbox: Option<&Sandbox>, output: &str) -> Option<&'static str> {
+    let has_one_user = sandbox?.users.as_ref()?.on_node.is_none();
+    (has_one_user && shows_user_switch(output)).then_some(
+        "the image changes owners or switches users, but it has only one user, because the agent does not run as root: run the agent as root (`sudo pm dev`), or use an image that runs as one unprivileged user",
+    )
+}
+
+fn shows_user_switch(output: &str) -> bool {
+    output.to_lowercase().lines().any(|line| {
+        let has = |word: &&str| line.contains(word);
+        USER_SWITCHES.iter().any(has) && REFUSALS.iter().any(has)
+    })
+}
+
 /// The limit that the application exceeded, or the machine's lack of memory.
 fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     let limits = stored.specification.sandbox.as_ref()?.limits;
@@ -265,6 +306,22 @@ mod tests {
             String::from_utf8(text).unwrap(),
             "no database\npaasmaker: 2025-12-20T17:40:53Z: the process ended\n"
         );
+    }
+
+    #[test]
+    fn failed_changes_of_owners_and_users_are_recognized() {
+        for output in [
+            "starting\nchown: /srv: Invalid argument",
+            "nginx: [emerg] chown(\"/var/cache/nginx/client_temp\", 101) failed (22: Invalid argument)",
+            "tar: ./index.php: Cannot change ownership to uid 33, gid 33: Invalid argument",
+            "error: failed switching to \"postgres\": operation not permitted",
+            "su-exec: setgroups(999): Operation not permitted",
+        ] {
+            assert!(shows_user_switch(output), "{output}");
+        }
+        assert!(!shows_user_switch(
+            "+ chown app /srv\nlisten: Invalid argument"
+        ));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use host::set_owner;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::ending::describe;
+use super::ending::{describe, missing_users};
 use super::last_output;
 use super::runs::{self, Runs};
 use super::shim::{
@@ -96,6 +96,9 @@ impl Scripts<'_> {
         for script in self.scripts {
             if let Err(mut failure) = self.run_one(script, runs, deadline, cancelled).await {
                 failure.output_tail = last_output::since(&self.log_directory, start);
+                if let Some(cause) = missing_users(self.sandbox.as_ref(), &failure.output_tail) {
+                    failure.message = format!("{}: {cause}", failure.message);
+                }
                 return Err(failure);
             }
         }
