@@ -27,6 +27,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use serde::Deserialize;
 
+use self::accounts::Account;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
@@ -157,6 +158,9 @@ impl<'a> StoredImage<'a> {
         let owner = target
             .owners
             .map(|owners| owners.host_id(account.user.into()));
+        if let Some(owners) = target.owners.filter(|_| account.user != 0) {
+            give_run_directory(&mut tree, owners, &account)?;
+        }
         for (sandbox_path, source) in &self.spec.files {
             let opened = open_below(&self.package, Path::new(source), OFlags::NONBLOCK);
             // The first files of a volume are often ignored, and so not part of the source.
@@ -190,6 +194,19 @@ impl<'a> StoredImage<'a> {
         }
         Ok(())
     }
+}
+
+/// Gives `/run` to the image's user. s6-overlay does this with a set-user-ID program, which does not work here.
+fn give_run_directory(tree: &mut ImageTree, owners: Owners, account: &Account) -> io::Result<()> {
+    let path = Path::new("run");
+    let run = tree.resolve(path, OFlags::DIRECTORY).or_else(|_| {
+        tree.replace(path, |path| fs::create_dir(path))?;
+        let created = tree.resolve(path, OFlags::DIRECTORY)?;
+        created.set_permissions(Permissions::from_mode(0o755))?;
+        io::Result::Ok(created)
+    })?;
+    let [user, group] = [account.user, account.group].map(|id| Some(owners.host_id(id.into())));
+    fchown(run, user, group)
 }
 
 /// The configuration that [`StoredImage::save_config`] has saved.

@@ -14,6 +14,7 @@ use rustix::thread::{
 
 use crate::machine::listening::{PEERS, RELAY};
 use crate::machine::tools::run_tool;
+use crate::sandbox::FIRST_OFFSET;
 use crate::sandbox::network::Network;
 
 /// The start of the names of our interfaces on the machine.
@@ -120,6 +121,7 @@ pub(super) fn commands_inside(network: &Network) -> String {
 /// Sets up the network that the calling thread has entered.
 pub(super) fn configure(commands: &str) -> io::Result<()> {
     fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
+    allow_ping();
     for interface in fs::read_dir("/proc/sys/net/ipv4/conf")? {
         let settings = interface?.path();
         ARP_FILTERS
@@ -132,6 +134,20 @@ pub(super) fn configure(commands: &str) -> io::Result<()> {
     set_capabilities(None, sets)?;
     configure_capability_in_ambient_set(CapabilitySet::NET_ADMIN, true)?;
     run_tool("ip", &["-batch", "-"], commands).map(drop)
+}
+
+/// Lets all groups use the sockets with which `ping` needs no privileges. If the kernel refuses, only `ping` fails.
+///
+/// Kernels from before June 2023 accept only IDs below those of images, except for their root. Without root, only one
+/// group exists.
+fn allow_ping() {
+    let own = rustix::process::getegid().as_raw();
+    for (first, last) in [(0, u32::MAX - 1), (0, FIRST_OFFSET - 1), (own, own)] {
+        let range = format!("{first} {last}");
+        if fs::write("/proc/sys/net/ipv4/ping_group_range", range).is_ok() {
+            return;
+        }
+    }
 }
 
 /// Installs the rules of nftables in the network of the calling thread. They lead the addresses of peers to the relay,
@@ -186,6 +202,7 @@ pub(super) fn set_paths(chain: &str, paths: &[(SocketAddrV4, u16)]) -> io::Resul
 #[cfg(test)]
 mod tests {
     use nix::sched::{CloneFlags, unshare};
+    use socket2::{Domain, Protocol, Socket, Type};
     use testing::{need, require};
 
     use super::*;
@@ -204,5 +221,18 @@ mod tests {
             files.map(|file| fs::read_to_string(file).unwrap()),
             ["0\n"; 2]
         );
+    }
+
+    #[test]
+    fn the_groups_of_images_may_ping() {
+        require(&[need::ROOT, need::IPROUTE]);
+        unshare(CloneFlags::CLONE_NEWNET).unwrap();
+
+        configure("").unwrap();
+
+        nix::unistd::setgroups(&[]).unwrap();
+        nix::unistd::setegid((FIRST_OFFSET + 999).into()).unwrap();
+        Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::ICMPV4))
+            .expect("ping can open its socket");
     }
 }
