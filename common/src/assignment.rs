@@ -240,8 +240,14 @@ pub fn with_provider(
     (service.name.to_string(), credentials)
 }
 
-/// The largest package in bytes. Larger applications should be split up.
-pub const PACKAGE_MAX_BYTES: u64 = 1024 * 1024 * 1024;
+/// The largest source in bytes, compressed. Larger applications should be split up.
+pub const SOURCE_MAX_BYTES: u64 = 1 << 30;
+
+/// The most bytes of a release's images from registries, compressed. Those with CUDA and a model have about 10 GB.
+pub const IMAGES_MAX_BYTES: u64 = 16 << 30;
+
+/// The largest package in bytes: the images, and room for a source and what its commands add.
+pub const PACKAGE_MAX_BYTES: u64 = IMAGES_MAX_BYTES + (4 << 30);
 
 /// A package that the cluster stores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -2,4 +2,5 @@
 
 pub(crate) mod fetch;
 pub(crate) mod image;
+pub(crate) mod layers;
 pub(crate) mod trees;

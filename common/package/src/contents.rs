@@ -143,7 +143,10 @@ impl Contents {
         ignore_files: &'static [&'static str],
         tracked: &BTreeSet<PathBuf>,
     ) -> Result<Self, PackError> {
-        let limits = Limits::default();
+        let limits = match origin {
+            Origin::Source => Limits::source(),
+            Origin::Build => Limits::default(),
+        };
         let mut walk = Walk {
             directory,
             origin,

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::PathBuf;
 
-use common::assignment::PACKAGE_MAX_BYTES;
 use common::size::ByteSize;
 
 /// Why a directory could not be packed.
@@ -80,10 +79,12 @@ pub enum PackError {
     /// The compressed package is larger than the cluster accepts.
     #[error(
         "the compressed package would be larger than {}; the largest files are {}",
-        ByteSize(PACKAGE_MAX_BYTES),
+        ByteSize(*limit),
         names(largest)
     )]
     PackageTooLarge {
+        /// The largest allowed size.
+        limit: u64,
         /// The largest files, in descending order.
         largest: Vec<LargeFile>,
     },

@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use common::assignment::{PACKAGE_MAX_BYTES, PackageReference};
+use common::assignment::{PACKAGE_MAX_BYTES, PackageReference, SOURCE_MAX_BYTES};
 use common::digest::Hasher;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
@@ -106,6 +106,7 @@ impl Contents {
             file: File::create(out).map_err(write_error)?,
             hasher: Hasher::default(),
             size: 0,
+            limit: self.compressed_limit(),
         };
         let frames = Frames::new(counted).map_err(write_error)?;
         let mut packer = Packer {
@@ -136,9 +137,17 @@ impl Contents {
         })
     }
 
+    const fn compressed_limit(&self) -> u64 {
+        match self.origin {
+            Origin::Source => SOURCE_MAX_BYTES,
+            Origin::Build => PACKAGE_MAX_BYTES,
+        }
+    }
+
     fn write_error(&self, out: &Path, source: io::Error) -> PackError {
         if source.get_ref().is_some_and(|inner| inner.is::<TooLarge>()) {
             return PackError::PackageTooLarge {
+                limit: self.compressed_limit(),
                 largest: self.largest.clone(),
             };
         }
@@ -154,6 +163,7 @@ struct CountedFile {
     file: File,
     hasher: Hasher,
     size: u64,
+    limit: u64,
 }
 
 /// The package is larger than the cluster accepts.
@@ -166,7 +176,7 @@ impl Write for CountedFile {
         let written = self.file.write(bytes)?;
         self.hasher.update(&bytes[..written]);
         self.size += written as u64;
-        if self.size > PACKAGE_MAX_BYTES {
+        if self.size > self.limit {
             return Err(io::Error::other(TooLarge));
         }
         Ok(written)

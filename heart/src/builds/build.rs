@@ -12,6 +12,7 @@ mod apt;
 mod diagnosis;
 mod images;
 mod output;
+mod pull;
 mod release;
 mod virtual_environments;
 

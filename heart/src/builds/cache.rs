@@ -6,7 +6,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use crate::machine::disk_usage::disk_fill;
 use crate::machine::removal::discard;
+use crate::packages::layers;
 use crate::sandbox::{Mount, chown_all};
 
 /// Where `prepare` commands see it.
@@ -73,9 +75,16 @@ impl Cache {
         }
     }
 
-    /// Clears the cache if it is too large, which takes a walk through all its files.
+    /// Clears the cache if it is too large, which takes a walk through all its files. While the disk has room, the
+    /// images of `buildah` get as much extra space as pulled layers.
     pub(super) fn prune(&self) -> io::Result<()> {
-        if host::directory_size(&self.0) > MAX_BYTES {
+        let has_images = self.0.join("buildah").exists() && disk_fill(&self.0).excess() == 0;
+        let images = if has_images {
+            layers::max_bytes(&self.0)
+        } else {
+            0
+        };
+        if host::directory_size(&self.0) > MAX_BYTES + images {
             discard(&self.0)
         } else {
             Ok(())

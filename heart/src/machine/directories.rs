@@ -10,6 +10,7 @@
 //! <data>/releases/<job>, <data>/peers/<instance>
 //! <data>/house, house.json, trial, projects
 //! <data>/builds/<job>/{code,run,log,tmp}
+//! <data>/cache/<application>, <data>/layers/<application>/<digest>
 //! <data>/logs/<application>/<instance>
 //! ```
 //! Names consist only of numbers and digests, so nothing that a user wrote becomes a path. Incomplete files have names
@@ -117,6 +118,16 @@ impl Directories {
     /// The cache of the application's builds.
     pub(crate) fn cache(&self, application: ApplicationId) -> PathBuf {
         self.caches().join(application.to_string())
+    }
+
+    /// The pulled layers of all applications.
+    pub(crate) fn all_layers(&self) -> PathBuf {
+        self.root.join("layers")
+    }
+
+    /// The layers that the application's builds have pulled.
+    pub(crate) fn layers(&self, application: ApplicationId) -> PathBuf {
+        self.all_layers().join(application.to_string())
     }
 
     /// The current peers of instances with their own network.

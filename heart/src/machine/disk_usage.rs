@@ -28,9 +28,9 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
     add(directories.all_data(), &|name| {
         application(name).map(DiskPart::Data)
     });
-    add(directories.caches(), &|name| {
-        application(name).map(DiskPart::Cache)
-    });
+    for caches in [directories.caches(), directories.all_layers()] {
+        add(caches, &|name| application(name).map(DiskPart::Cache));
+    }
     add(directories.logs(), &|name| {
         application(name).map(DiskPart::OldLogs)
     });

@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::image::{StoredImage, UnpackTarget, unusable};
+use super::layers;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::failure::{failure, failure_of};
 use crate::machine::directories::{Directories, WorkDirectory};
@@ -46,6 +47,9 @@ const FETCHES_MAX: usize = 4;
 /// If the disk has room for fewer copies than this, copies are made one after the other, because several may be
 /// requested at once.
 const LOW_SPACE_COPIES: u64 = 4;
+
+/// How many times layers usually grow, at most, when they are unpacked.
+const LAYER_GROWTH: u64 = 3;
 
 type Outcome = Option<Result<(), Failure>>;
 
@@ -102,6 +106,10 @@ impl Lease {
         let space = self
             .packages
             .disk_space(target.parent().expect("a copy has a name"))?;
+        let package = self.packages.directories.package(&self.digest);
+        let compressed = PackageMetadata::read(&package).map_or(0, |metadata| metadata.bytes);
+        let missing = (compressed * LAYER_GROWTH).saturating_sub(space.available());
+        layers::prune(&self.packages.directories.all_layers(), missing);
         let owners = owner.map(|root| owners(subject.application_id, root));
         let unpack = UnpackTarget {
             root: target,
@@ -320,9 +328,15 @@ impl Packages {
             return Ok(());
         }
         self.evict_or_warn();
-        let missing = needed.saturating_sub(space.available());
-        crate::instances::keep::retained::prune(&self.directories, &[], missing);
+        let missing = || needed.saturating_sub(space.available());
+        layers::prune(&self.directories.all_layers(), missing());
+        crate::instances::keep::retained::prune(&self.directories, &[], missing());
         space.check(needed)
+    }
+
+    /// Does the same for one of the heart's directories. Blocks.
+    pub(crate) fn make_room(&self, directory: &Path, needed: u64) -> Result<(), Failure> {
+        self.free_space(&self.disk_space(directory)?, needed)
     }
 
     fn evict_or_warn(&self) {

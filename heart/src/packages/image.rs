@@ -147,8 +147,8 @@ impl<'a> StoredImage<'a> {
         fs::set_permissions(target.root, Permissions::from_mode(0o755))?;
         set_owner(target.root, target.owners.map(|owners| owners.root))?;
         let limits = Limits {
-            total_bytes: Limits::default().total_bytes.min(target.free_bytes),
-            ..Limits::default()
+            total_bytes: Limits::image().total_bytes.min(target.free_bytes),
+            ..Limits::image()
         };
         let mut tree = ImageTree::open(target.root, target.owners, limits)?;
         for layer in &self.manifest.layers {

@@ -46,7 +46,8 @@ def fill(archive, kind):
         entry(archive, "null", b"", type=tarfile.CHRTYPE, devmajor=1, devminor=3)
     elif kind == "bomb":
         info = tarfile.TarInfo("zeros")
-        info.size = 9 << 30
+        # A name, because a file above the limit for all bytes is reported as a full disk if less than that is free.
+        info.type, info.size = tarfile.GNUTYPE_LONGNAME, 4 << 30
         archive.fileobj.write(info.tobuf(tarfile.GNU_FORMAT) + bytes(1 << 20))
 
 for kind, path in zip(sys.argv[3::2], sys.argv[4::2]):

@@ -4,12 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use common::application::image::{ImageConfig, RegistryAccess};
-use common::assignment::PACKAGE_MAX_BYTES;
+use common::assignment::IMAGES_MAX_BYTES;
 use common::size::ByteSize;
 use futures_util::StreamExt as _;
 use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::errors::{OciDistributionError, OciErrorCode};
-use oci_client::manifest::{OciDescriptor, OciImageManifest};
+pub use oci_client::manifest::OciDescriptor;
+use oci_client::manifest::OciImageManifest;
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference};
 use reqwest::StatusCode;
@@ -49,7 +50,7 @@ pub enum RegistryError {
     Unreachable(String, String),
     #[error("{0} did not respond with a valid image")]
     Invalid(String),
-    #[error("it has {} compressed in {layers} layers, but the limits are {} and {LAYERS_MAX} layers", ByteSize(*bytes), ByteSize(PACKAGE_MAX_BYTES))]
+    #[error("it has {} compressed in {layers} layers, but the limits are {} and {LAYERS_MAX} layers", ByteSize(*bytes), ByteSize(IMAGES_MAX_BYTES))]
     TooLarge { bytes: u64, layers: usize },
     #[error("could not write a layer")]
     Write(#[source] std::io::Error),
@@ -154,13 +155,13 @@ impl RemoteImage {
         let bytes = manifest
             .layers
             .iter()
-            .map(size)
+            .map(blob_size)
             .fold(0, u64::saturating_add);
         let layers = manifest.layers.len();
-        if bytes > PACKAGE_MAX_BYTES || layers > LAYERS_MAX {
+        if bytes > IMAGES_MAX_BYTES || layers > LAYERS_MAX {
             return Err(RegistryError::TooLarge { bytes, layers });
         }
-        if size(&manifest.config) > CONFIG_MAX_BYTES {
+        if blob_size(&manifest.config) > CONFIG_MAX_BYTES {
             return Err(self.invalid());
         }
         Ok(manifest)
@@ -207,7 +208,7 @@ impl RemoteImage {
         )
         .await;
         let mut stream = started.map_err(|error| self.explain(&error))?;
-        let mut remaining = size(blob);
+        let mut remaining = blob_size(blob);
         while let Some(chunk) = stream.next().await {
             let chunk = chunk.map_err(|error| self.unreachable(&error))?;
             remaining = remaining
@@ -317,7 +318,9 @@ impl RemoteImage {
     }
 }
 
-fn size(blob: &OciDescriptor) -> u64 {
+/// The size of a layer or a configuration in bytes.
+#[must_use]
+pub fn blob_size(blob: &OciDescriptor) -> u64 {
     u64::try_from(blob.size).unwrap_or(u64::MAX)
 }
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, IsTerminal as _, Read as _};
 use std::path::Path;
 
-use common::assignment::PACKAGE_MAX_BYTES;
+use common::assignment::SOURCE_MAX_BYTES;
 use common::id::ApplicationName;
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::size::ByteSize;
@@ -82,11 +82,11 @@ impl Source {
         let directory = create_temp_dir(ACTION)?;
         let path = directory.path().join(format!("{name}{end}"));
         let mut file = File::create(&path).map_err(failed)?;
-        let size = io::copy(&mut input.take(PACKAGE_MAX_BYTES + 1), &mut file).map_err(failed)?;
-        if size > PACKAGE_MAX_BYTES {
+        let size = io::copy(&mut input.take(SOURCE_MAX_BYTES + 1), &mut file).map_err(failed)?;
+        if size > SOURCE_MAX_BYTES {
             let reason = format!(
-                "it is larger than {}, the limit of a package",
-                ByteSize(PACKAGE_MAX_BYTES)
+                "it is larger than {}, the limit of a source",
+                ByteSize(SOURCE_MAX_BYTES)
             );
             return Err(CommandError::new(code::FILE, ACTION, reason));
         }

@@ -1,7 +1,7 @@
 //! Adds images to a build's package: pulls those of registries, and builds Dockerfiles with `buildah` in the sandbox.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 use base64::Engine as _;
@@ -10,21 +10,16 @@ use common::application::ShellScript;
 use common::application::image::{ImageSource, ImageSpec, REGISTRY_PREFIX, RegistryAccess};
 use common::assignment::AssignedBuild;
 use common::instance::{Failure, FailureCode};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use host::remove_if_present;
-use pacemaker_client::registry::{RegistryError, RemoteImage};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, Shared, aborted, blocking};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
-use crate::packages::image::{IMAGES, MANIFEST, StoredImage, blob_name, needs_sandbox, unusable};
+use crate::packages::image::{IMAGES, StoredImage, needs_sandbox, unusable};
 use crate::process::shim::Secrets;
 use crate::sandbox::UserRange;
-
-/// The number of layers to download at once.
-const DOWNLOADS_MAX: usize = 3;
 
 impl Shared {
     /// Puts all images of a version into its package. Returns the length of the job's log.
@@ -53,28 +48,22 @@ impl Shared {
             )
         };
         fs::create_dir(&collected).map_err(disk)?;
+        let sources: BTreeSet<_> = assigned.images.iter().map(|image| &image.source).collect();
+        let pulling = Box::pin(self.pull(assigned, &sources, &registries, &collected));
+        cancelled
+            .run_until_cancelled(pulling)
+            .await
+            .ok_or_else(aborted)??;
         let mut logged = 0;
-        let sources = assigned.images.iter().map(|image| &image.source);
-        for source in sources.collect::<BTreeSet<_>>() {
-            let target = collected.join(source.key());
-            if let ImageSource::Registry { reference, digest } = source {
-                let pulling = pull(reference, digest.as_deref(), &registries, &target);
-                let pulling = tokio::time::timeout(assigned.timeout.duration(), pulling);
-                let reason = match cancelled
-                    .run_until_cancelled(pulling)
-                    .await
-                    .ok_or_else(aborted)?
-                {
-                    Ok(Ok(())) => continue,
-                    Ok(Err(error)) => host::error_chain(&error),
-                    Err(_) => format!("it took longer than {}", assigned.timeout),
-                };
-                return Err(failure(
-                    FailureCode::FetchFailed,
-                    format!("could not pull {source}: {reason}"),
-                ));
-            }
-            let scripts = self.buildah(assigned, directory, source, &registries)?;
+        for source in sources
+            .iter()
+            .filter(|source| source.in_registry().is_none())
+        {
+            let planning = Box::pin(self.buildah(assigned, directory, source, &registries));
+            let scripts = cancelled
+                .run_until_cancelled(planning)
+                .await
+                .ok_or_else(aborted)??;
             let script = [ShellScript {
                 commands: vec![include_str!("buildah.sh").to_owned()],
             }];
@@ -89,6 +78,7 @@ impl Shared {
                     cancelled,
                 )
                 .await?;
+            let target = collected.join(source.key());
             fs::rename(directory.temporary().join("image"), target).map_err(disk)?;
         }
         let (code, images_dir) = (directory.code(), directory.code().join(IMAGES));
@@ -104,7 +94,7 @@ impl Shared {
     }
 
     /// The run of `buildah.sh` for a Dockerfile.
-    fn buildah(
+    async fn buildah(
         &self,
         assigned: &AssignedBuild,
         directory: &WorkDirectory,
@@ -163,49 +153,17 @@ impl Shared {
     }
 }
 
-/// Downloads an image to a new directory.
-async fn pull(
-    name: &str,
-    digest: Option<&str>,
-    registries: &[RegistryAccess],
-    target: &Path,
-) -> Result<(), RegistryError> {
-    let image = RemoteImage::new(name, registries)?;
-    let digest = match digest {
-        Some(digest) => digest.to_owned(),
-        // Only the image of a managed server has not been pinned by a pacemaker.
-        None => image.digest().await?,
-    };
-    let manifest = image.manifest(&digest).await?;
-    tokio::fs::create_dir(target)
-        .await
-        .map_err(RegistryError::Write)?;
-    // An image may have the same layer twice.
-    let mut blobs = BTreeMap::<PathBuf, _>::new();
-    for blob in manifest.layers.iter().chain([&manifest.config]) {
-        let file =
-            blob_name(&blob.digest).ok_or_else(|| RegistryError::Invalid(name.to_owned()))?;
-        blobs.insert(target.join(file), blob.clone());
-    }
-    let image = &image;
-    let downloads =
-        stream::iter(blobs).map(|(path, blob)| async move { image.download(&blob, &path).await });
-    downloads
-        .buffer_unordered(DOWNLOADS_MAX)
-        .try_collect::<()>()
-        .await?;
-    let text = json!(manifest).to_string();
-    tokio::fs::write(target.join(MANIFEST), text)
-        .await
-        .map_err(RegistryError::Write)
+/// The name that images have for this node's processor.
+pub(super) fn node_architecture() -> String {
+    std::env::consts::ARCH
+        .replace("x86_64", "amd64")
+        .replace("aarch64", "arm64")
 }
 
 /// Refuses an image that could not run here, or would lose data.
 fn check(package: &Path, image: &ImageSpec) -> io::Result<()> {
     let config = StoredImage::open(package, image)?.config()?;
-    let node_arch = std::env::consts::ARCH
-        .replace("x86_64", "amd64")
-        .replace("aarch64", "arm64");
+    let node_arch = node_architecture();
     if !["", &node_arch].contains(&config.architecture.as_str()) {
         return Err(io::Error::other(format!(
             "it is for {:.32?}, but this node has an {node_arch} processor",

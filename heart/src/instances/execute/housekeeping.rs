@@ -41,7 +41,8 @@ impl Executor {
                 retained::prune(&shared.directories, &deleted, 0);
                 for application in &deleted {
                     let directories = &shared.directories;
-                    for files in [directories.data(*application), directories.cache(*application)] {
+                    let caches = [directories.cache(*application), directories.layers(*application)];
+                    for files in caches.into_iter().chain([directories.data(*application)]) {
                         if let Err(error) = remove_if_present(&files) {
                             tracing::warn!(%application, %error, "could not remove the files of a deleted application");
                         }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Packages;
 use crate::machine::disk_usage::disk_fill;
+use crate::packages::layers;
 
 /// How many unused packages to keep for a rollback or the next instance.
 const UNUSED_MAX: usize = 16;
@@ -97,6 +98,7 @@ impl Packages {
         needed.clone_into(&mut self.needed.lock());
         let mut unused = self.unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.used));
+        layers::prune(&self.directories.all_layers(), 0);
         let is_space_low = disk_fill(&self.directories.packages()).excess() > 0;
         let mut bytes = 0;
         for (index, package) in unused.iter().enumerate() {

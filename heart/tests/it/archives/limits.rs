@@ -65,10 +65,10 @@ fn each_hard_link_counts_as_a_file_of_its_own() {
 
 #[test]
 fn bombs_are_stopped_early() {
-    let ten_gigabytes = 10 << 30;
+    let past_the_limit = Limits::default().total_bytes + 1;
     let zeros = zstd_of(|out| {
-        out.write_all(header("zeros", EntryType::Regular, ten_gigabytes, 0o644).as_bytes())?;
-        // More than enough to reach the limit; the rest of the ten gigabytes is never asked for.
+        out.write_all(header("zeros", EntryType::Regular, past_the_limit, 0o644).as_bytes())?;
+        // More than enough to reach the limit; the rest is never asked for.
         io::copy(&mut io::repeat(0).take(1 << 30), out).map(drop)
     });
     limit_exceeded(&zeros, &Limits::default());

@@ -349,6 +349,16 @@ fn oversized_source_is_refused_with_a_list_of_its_largest_files() {
 }
 
 #[test]
+fn a_build_may_have_ten_gigabytes_of_images_but_a_source_may_not() {
+    let temp = tempfile::tempdir().unwrap();
+    let layer = File::create(temp.path().join("layer")).unwrap();
+    layer.set_len(10_000_000_000).unwrap();
+
+    assert!(Contents::from_build(temp.path()).is_ok());
+    assert!(Contents::from_source(temp.path()).is_err());
+}
+
+#[test]
 fn tree_over_the_depth_limit_is_not_packed() {
     let temp = tempfile::tempdir().unwrap();
     let (directory, out) = (temp.path().join("deep"), temp.path().join("package"));

@@ -12,7 +12,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use common::api::packages::{RECIPE_MAX_BYTES, Recipe, RecipeChunk, SourceView};
-use common::assignment::PACKAGE_MAX_BYTES;
+use common::assignment::SOURCE_MAX_BYTES;
 use common::digest::Digest;
 use common::id::ApplicationId;
 use futures_util::{Stream, StreamExt as _, stream};
@@ -66,7 +66,7 @@ pub(super) async fn assemble(
     let mut body = request.into_body().into_data_stream();
     let (recipe, buffered) = read_recipe(&mut body).await?;
     let total = recipe.length();
-    if total > PACKAGE_MAX_BYTES {
+    if total > SOURCE_MAX_BYTES {
         return Err(invalid("the package would be too large"));
     }
     let is_own = api.read(|state| {

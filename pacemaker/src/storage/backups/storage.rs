@@ -3,7 +3,7 @@
 use std::io;
 
 use common::api::backups::BackupReason;
-use common::assignment::{PACKAGE_MAX_BYTES, PackageReference};
+use common::assignment::PackageReference;
 use common::digest::Hasher;
 use common::id::{ApplicationId, ServiceName};
 use common::size::ByteSize;
@@ -21,6 +21,9 @@ use crate::auth::random::random_key;
 use crate::context::ClusterContext;
 use crate::services::Content;
 use crate::storage::blobs::{Packages, ReceiveError};
+
+/// The largest backup on the pacemakers, which all keep a copy. Larger ones belong in a bucket.
+const BACKUP_MAX_BYTES: u64 = 1 << 30;
 
 impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
@@ -156,9 +159,8 @@ impl BackupRunner {
             .nightly_budget(due)
             .await
             .map(|(usage, budget)| budget.saturating_sub(usage.reserved));
-        let space = space.filter(|space| *space < PACKAGE_MAX_BYTES);
-        let received =
-            store.receive_unnamed::<io::Error>(space.unwrap_or(PACKAGE_MAX_BYTES), bytes);
+        let space = space.filter(|space| *space < BACKUP_MAX_BYTES);
+        let received = store.receive_unnamed::<io::Error>(space.unwrap_or(BACKUP_MAX_BYTES), bytes);
         let content = received.await.map_err(|error| match error {
             ReceiveError::Io(error) => error,
             ReceiveError::TooLong(most) => {

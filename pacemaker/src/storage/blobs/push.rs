@@ -27,7 +27,8 @@ const PUSHES_AT_ONCE: usize = 16;
 const ATTEMPTS: u32 = 5;
 /// The pauses between those attempts. Together, they last about as long as an election.
 const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// How long a peer may accept no data and give no answer: at the end, it flushes up to a gibibyte.
+/// How long a peer may accept no data and give no answer, for each gibibyte: at the end, it verifies and flushes the
+/// file.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -208,7 +209,7 @@ impl Pushes {
             .send();
         let answer = tokio::select! {
             answer = sending => answer.map_err(unreachable)?,
-            () = stalled(&sent) => return Err(PeerError::Stalled),
+            () = stalled(&sent, file.size) => return Err(PeerError::Stalled),
         };
         match answer.status() {
             StatusCode::OK | StatusCode::CREATED => Ok(()),
@@ -228,8 +229,10 @@ impl Pushes {
     }
 }
 
-/// Resolves when the peer has accepted no data for too long.
-async fn stalled(sent: &AtomicU64) {
+/// Resolves when the peer has accepted no data for too long, for a file of `size` bytes.
+async fn stalled(sent: &AtomicU64, size: u64) {
+    let gibibytes = u32::try_from(size.div_ceil(1 << 30)).unwrap_or(u32::MAX);
+    let timeout = PEER_TIMEOUT * gibibytes.max(1);
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     let mut seen = (u64::MAX, Instant::now());
     loop {
@@ -237,7 +240,7 @@ async fn stalled(sent: &AtomicU64) {
         let count = sent.load(Ordering::Relaxed);
         if count != seen.0 {
             seen = (count, now);
-        } else if now.duration_since(seen.1) >= PEER_TIMEOUT {
+        } else if now.duration_since(seen.1) >= timeout {
             return;
         }
     }

@@ -1,7 +1,7 @@
 //! Writes an upload piece by piece, and finally renames it into place.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 
 use common::digest::Hasher;
 use host::sync_directory;
@@ -19,8 +19,9 @@ pub(super) struct Upload {
     file: File,
     /// The number of bytes that have arrived.
     length: u64,
-    /// The digest of these bytes.
-    hasher: Hasher,
+    /// The digest of these bytes. A resumed upload has none until its end: reading gigabytes first would stall the
+    /// connection until it times out, at every attempt.
+    hasher: Option<Hasher>,
     /// Locks the file, so that there is only one writer.
     _guard: OwnedMutexGuard<()>,
 }
@@ -34,7 +35,7 @@ impl Upload {
         total: u64,
         guard: OwnedMutexGuard<()>,
     ) -> Result<Self, ReceiveError> {
-        let mut file = OpenOptions::new()
+        let file = OpenOptions::new()
             .create(true)
             .read(true)
             .append(true)
@@ -43,7 +44,7 @@ impl Upload {
         if length != offset {
             return Err(ReceiveError::Offset(length));
         }
-        let hasher = hash_of(&mut file)?;
+        let hasher = (length == 0).then(Hasher::default);
         let upload = Self {
             store,
             incoming,
@@ -74,7 +75,9 @@ impl Upload {
             self.file.write_all(chunk).map_err(ReceiveError::from)
         };
         self.or_remove(written)?;
-        self.hasher.update(chunk);
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(chunk);
+        }
         Ok(self)
     }
 
@@ -83,7 +86,8 @@ impl Upload {
     /// A file that could not be flushed must be deleted, because the kernel reports this only once. A second flush
     /// would succeed without writing anything, and reads would return what is only in memory.
     pub(super) fn publish(mut self) -> Result<(), ReceiveError> {
-        let found = std::mem::take(&mut self.hasher).finish();
+        let hasher = self.hasher.take();
+        let found = hasher.map_or_else(|| hash_of(&mut self.file), Ok)?.finish();
         let published = if found == self.incoming.digest {
             self.flush().map_err(|error| match error.into() {
                 ReceiveError::Io(error) => ReceiveError::Unflushed(error),
@@ -127,8 +131,9 @@ impl Upload {
     }
 }
 
-/// Computes the digest of the bytes that arrived earlier.
+/// Computes the digest of a whole file.
 fn hash_of(file: &mut File) -> io::Result<Hasher> {
+    file.rewind()?;
     let mut hasher = Hasher::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {

@@ -1,0 +1,148 @@
+//! The layers that builds have pulled, so that the next release downloads only new ones.
+//!
+//! No sandbox shows them, and each is verified before it is used. Applications do not share them, because knowing the
+//! digest of a private layer must not be enough to get it. All functions block.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use common::assignment::IMAGES_MAX_BYTES;
+use common::digest::Hasher;
+use host::{create_private_directory, remove_if_present};
+
+use crate::machine::disk_usage::disk_fill;
+
+/// The most bytes of all applications' layers: those of two of the largest releases.
+const MAX_BYTES: u64 = 2 * IMAGES_MAX_BYTES;
+
+/// They take at most one in this many bytes of the disk, because losing them only costs time.
+const DISK_SHARE: u64 = 5;
+
+/// How much of a layer to hash at once.
+const READ_BYTES: usize = 128 << 10;
+
+/// The layers of one application. Each file is named after its SHA-256 digest, here and in a build.
+#[derive(Clone, Debug)]
+pub(crate) struct LayerCache(pub(crate) PathBuf);
+
+impl LayerCache {
+    /// Creates the layer at `path` from the cache. Returns false if the cache has no intact copy.
+    pub(crate) fn restore(&self, path: &Path) -> io::Result<bool> {
+        let name = path.file_name().unwrap_or_default();
+        let cached = self.0.join(name);
+        let digest = link_or_copy(&cached, path).and_then(|()| use_and_hash(&cached));
+        if digest.is_ok_and(|digest| name == digest.finish().as_str()) {
+            return Ok(true);
+        }
+        remove_if_present(path)?;
+        remove_if_present(&cached).map(|()| false)
+    }
+
+    /// Adds the layer at `path`. If that fails, the next build downloads it again.
+    pub(crate) fn add(&self, path: &Path) {
+        let cached = self.0.join(path.file_name().unwrap_or_default());
+        let added = create_private_directory(&self.0).and_then(|()| link_or_copy(path, &cached));
+        if let Err(error) = added {
+            tracing::debug!(%error, "could not add a layer to the cache");
+        }
+    }
+}
+
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::hard_link(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => fs::copy(from, to).map(drop),
+        linked => linked,
+    }
+}
+
+/// Records that a layer has just been used, and hashes it.
+fn use_and_hash(path: &Path) -> io::Result<Hasher> {
+    let mut file = File::open(path)?;
+    file.set_modified(SystemTime::now())?;
+    let (mut hasher, mut buffer) = (Hasher::default(), vec![0; READ_BYTES]);
+    while let count @ 1.. = file.read(&mut buffer)? {
+        hasher.update(&buffer[..count]);
+    }
+    Ok(hasher)
+}
+
+/// The most bytes of layers on the disk of this directory.
+pub(crate) fn max_bytes(directory: &Path) -> u64 {
+    let fill = disk_fill(directory);
+    MAX_BYTES.min((fill.used + fill.free) / DISK_SHARE)
+}
+
+/// Removes the least recently used layers of all applications, until `wanted` bytes are freed, the rest is within its
+/// limit, and the disk is not nearly full.
+pub(crate) fn prune(all_layers: &Path, wanted: u64) {
+    let wanted = wanted.max(disk_fill(all_layers).excess());
+    remove_oldest(all_layers, wanted, max_bytes(all_layers));
+}
+
+fn remove_oldest(all_layers: &Path, wanted: u64, limit: u64) {
+    let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
+    let files = entries(all_layers.to_owned()).flat_map(|application| entries(application.path()));
+    let mut layers: Vec<_> = files
+        .filter_map(|file| Some((file.metadata().ok()?, file.path())))
+        .collect();
+    layers.sort_by_key(|(metadata, _)| metadata.mtime());
+    let total: u64 = layers.iter().map(|(metadata, _)| metadata.len()).sum();
+    let mut remaining = total.saturating_sub(limit).max(wanted);
+    for (metadata, path) in layers {
+        if remaining > 0 && fs::remove_file(path).is_ok() {
+            remaining = remaining.saturating_sub(metadata.len());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::digest::Digest;
+
+    use super::*;
+
+    /// Caches a layer as a build does, and returns the path at which the next build wants it.
+    fn pulled(cache: &LayerCache, build: &Path, content: &str) -> PathBuf {
+        let path = build.join(Digest::of(content.as_bytes()).as_str());
+        fs::write(&path, content).unwrap();
+        cache.add(&path);
+        fs::remove_file(&path).unwrap();
+        path
+    }
+
+    #[test]
+    fn only_intact_layers_of_the_same_application_are_restored() {
+        let root = tempfile::tempdir().unwrap();
+        let [own, other] = ["layers/1", "layers/2"].map(|name| LayerCache(root.path().join(name)));
+        let [intact, damaged] = ["base", "code"].map(|text| pulled(&own, root.path(), text));
+        fs::write(own.0.join(damaged.file_name().unwrap()), "edoc").unwrap();
+
+        assert!(!other.restore(&intact).unwrap());
+        assert!(own.restore(&intact).unwrap());
+        assert!(!own.restore(&damaged).unwrap());
+
+        assert_eq!(fs::read_to_string(intact).unwrap(), "base");
+        assert!(!damaged.exists());
+    }
+
+    #[test]
+    fn the_least_recently_used_layer_is_removed_first() {
+        let root = tempfile::tempdir().unwrap();
+        let cache = LayerCache(root.path().join("layers/1"));
+        let [used, unused] = ["base", "code"].map(|text| pulled(&cache, root.path(), text));
+        for file in fs::read_dir(&cache.0).unwrap() {
+            let file = File::open(file.unwrap().path()).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+        cache.restore(&used).unwrap();
+        fs::remove_file(&used).unwrap();
+
+        remove_oldest(&root.path().join("layers"), 0, 4);
+
+        assert!(cache.restore(&used).unwrap());
+        assert!(!cache.restore(&unused).unwrap());
+    }
+}
