@@ -10,6 +10,7 @@
 
 mod apt;
 mod diagnosis;
+mod dockerfile;
 mod images;
 mod output;
 mod pull;

@@ -1,5 +1,6 @@
 //! Container images, Dockerfiles, compose files, own networks and Debian packages.
 
+mod dockerfiles;
 pub(crate) mod registry;
 
 use std::fs;

@@ -48,7 +48,17 @@ for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do
 done
 unset PM_LOGINS "${!PM_SECRET_@}"
 
+# The agent has rewritten the Dockerfile if this buildah may not understand it.
+rewritten=/run/paasmaker/rewritten dockerfile=./$file
+if [ -d $rewritten ]; then
+    dockerfile=$rewritten/Dockerfile
+    options+=(--build-context pm-here-documents=$rewritten)
+    for ignored in "./$file".{container,docker}ignore; do
+        if [ -f "$ignored" ]; then options+=(--ignorefile "$ignored"); fi
+    done
+fi
+
 # Only Docker's format keeps HEALTHCHECK and SHELL.
 buildah build --layers --format docker --network host --iidfile /tmp/image-id ${target:+"--target=$target"} \
-    "${options[@]}" --file "./$file" "./$context"
+    "${options[@]}" --file "$dockerfile" "./$context"
 buildah push --quiet "$(cat /tmp/image-id)" dir:/tmp/image

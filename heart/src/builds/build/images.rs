@@ -14,7 +14,7 @@ use host::remove_if_present;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::{Scripts, Shared, aborted, blocking};
+use super::{Scripts, Shared, aborted, blocking, dockerfile};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{IMAGES, StoredImage, needs_sandbox, unusable};
@@ -134,6 +134,12 @@ impl Shared {
             secrets.extend(is_secret.then(|| name.clone()));
             variables.insert(name, value.clone());
         }
+        let values = variables.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix("PM_VALUE_")?.to_owned(), value.clone()))
+        });
+        let (stage, values) = ((file.as_str(), target.as_deref()), values.collect());
+        let rewritten = dockerfile::adapt(directory, stage, values, registries).await?;
+        sandbox.mounts.extend(rewritten);
         variables.extend([
             (
                 "PATH".to_owned(),

@@ -1,0 +1,407 @@
+//! Rewrites the instructions that old versions of `buildah` lack. Equal input gives equal output, and the text of a
+//! here-document or its digest is part of its instruction, so the layer cache works as in Docker.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::application::image::interpolation::interpolate;
+use common::digest::Digest;
+
+use super::syntax::{HereDocument, Instruction, QUOTES, parse, split_word, template, words};
+
+/// The name of the build context with the here-documents, as in `buildah.sh`.
+const CONTEXT: &str = "pm-here-documents";
+
+/// The file name of a here-document that `RUN` executes. No delimiter gives this name.
+pub(super) const SCRIPT: &str = "=script";
+
+/// Flags that only tune Docker's cache or its health checks.
+const DROPPED_FLAGS: [&str; 2] = ["--link", "--start-interval"];
+
+/// Flags that cannot be rewritten, and the minor version of buildah that first supports each.
+const NEWER_FLAGS: [(&str, u32); 4] = [
+    ("--network", 30),
+    ("--checksum", 33),
+    ("--exclude", 38),
+    ("--parents", 40),
+];
+
+/// The same for `RUN --mount=type=secret,env=NAME`.
+const SECRET_VARIABLES_VERSION: u32 = 44;
+
+/// The most text that variables may produce in one file, because each `ENV A=$A$A` doubles it.
+const EXPANDED_MAX_BYTES: usize = 16 << 20;
+
+/// The memory that a variable takes besides its text.
+const VARIABLE_BYTES: usize = 64;
+
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// What a rewrite depends on, besides the Dockerfile.
+#[derive(Debug, Default)]
+pub(super) struct BuildInputs {
+    /// The minor version of buildah.
+    pub(super) version: u32,
+    pub(super) architecture: String,
+    /// The build arguments.
+    pub(super) arguments: Variables,
+    /// The stage to build; empty for the last one.
+    pub(super) target: String,
+    /// The variables of base images, as far as they are known.
+    pub(super) images: BTreeMap<String, Variables>,
+}
+
+/// A rewritten Dockerfile.
+#[derive(Debug, Default)]
+pub(super) struct Rewritten {
+    pub(super) text: String,
+    /// The files of the second build context, by their paths.
+    pub(super) documents: BTreeMap<String, String>,
+    /// Base images whose variables a here-document may use. Rewrite the file again with them.
+    pub(super) needed_images: BTreeSet<String>,
+}
+
+/// An instruction that cannot be built on this node.
+#[derive(Debug, thiserror::Error)]
+#[error("{line}: {reason}")]
+pub(super) struct Refusal {
+    line: usize,
+    reason: String,
+}
+
+#[derive(Debug, Default)]
+struct Stage {
+    variables: Variables,
+    /// Its base image, if the variables of that are unknown.
+    unknown_image: Option<String>,
+    /// True once it has used a variable that the Dockerfile does not set.
+    has_missed: bool,
+    /// True if a here-document may depend on such a variable.
+    needs_image: bool,
+    /// The stages that it starts from, copies from, or mounts.
+    uses: Vec<usize>,
+    refusal: Option<Refusal>,
+}
+
+struct Rewriter<'a> {
+    inputs: &'a BuildInputs,
+    output: Rewritten,
+    /// The finished stages. The first has the arguments before any `FROM`.
+    earlier: Vec<Stage>,
+    /// Their indexes, by name and by number.
+    indexes: BTreeMap<String, usize>,
+    stage: Stage,
+    expanded_bytes: usize,
+}
+
+/// Rewrites a Dockerfile. Like Docker, this ignores faults in stages that the target does not need.
+pub(super) fn rewrite(file: &str, inputs: &BuildInputs) -> Result<Rewritten, Refusal> {
+    let mut rewriter = Rewriter {
+        inputs,
+        output: Rewritten::default(),
+        earlier: Vec::new(),
+        indexes: BTreeMap::new(),
+        stage: Stage::default(),
+        expanded_bytes: 0,
+    };
+    let (architecture, platform) = (
+        &inputs.architecture,
+        format!("linux/{}", inputs.architecture),
+    );
+    for (name, value) in [
+        ("OS", "linux"),
+        ("ARCH", architecture),
+        ("PLATFORM", &platform),
+    ] {
+        let pairs = ["TARGET", "BUILD"].map(|side| (format!("{side}{name}"), value.to_owned()));
+        rewriter.stage.variables.extend(pairs);
+    }
+    for instruction in parse(file) {
+        rewriter.add(&instruction)?;
+    }
+    let (mut stages, mut output) = (rewriter.earlier, rewriter.output);
+    let target = rewriter.indexes.get(&inputs.target.to_lowercase());
+    let mut needed = vec![target.copied().unwrap_or(stages.len())];
+    stages.push(rewriter.stage);
+    while let Some(stage) = needed.pop().map(|index| std::mem::take(&mut stages[index])) {
+        if let Some(refusal) = stage.refusal {
+            return Err(refusal);
+        }
+        output
+            .needed_images
+            .extend(stage.unknown_image.filter(|_| stage.needs_image));
+        needed.extend(stage.uses);
+    }
+    Ok(output)
+}
+
+impl Rewriter<'_> {
+    fn add(&mut self, instruction: &Instruction) -> Result<(), Refusal> {
+        let (name, arguments, line) = (
+            instruction.name.as_str(),
+            &instruction.arguments,
+            instruction.line,
+        );
+        let refusal = |reason| Refusal { line, reason };
+        if let Some(open) = instruction.documents.iter().find(|one| one.text.is_none()) {
+            let reason = format!("the here-document has no closing line `{}`", open.delimiter);
+            return Err(refusal(reason));
+        }
+        match name {
+            _ if !instruction.prefix.is_empty() => {}
+            "FROM" => self.begin_stage(arguments),
+            "ARG" | "ENV" => self.set_variables(name, arguments),
+            _ => {}
+        }
+        let flags = self.kept_flags(instruction);
+        let lines = match name {
+            _ if instruction.documents.is_empty() => vec![format!("{name}{flags} {arguments}")],
+            "RUN" => vec![format!("RUN{flags} {}", self.run(instruction))],
+            _ => self.copy(instruction, &flags),
+        };
+        self.output.text.push_str(&instruction.comments);
+        if instruction.documents.is_empty() && words(&flags).count() == instruction.flags.len() {
+            self.output.text.push_str(&instruction.original);
+        } else {
+            let lines = lines
+                .iter()
+                .flat_map(|line| [instruction.prefix, line, "\n"]);
+            self.output.text.extend(lines);
+        }
+        if self.expanded_bytes > EXPANDED_MAX_BYTES {
+            let limit = common::size::ByteSize(EXPANDED_MAX_BYTES as u64);
+            return Err(refusal(format!(
+                "the variables expand to more than {limit}"
+            )));
+        }
+        Ok(())
+    }
+
+    fn refuse(&mut self, line: usize, reason: String) {
+        self.stage.refusal.get_or_insert(Refusal { line, reason });
+    }
+
+    fn begin_stage(&mut self, arguments: &str) {
+        self.earlier.push(std::mem::take(&mut self.stage));
+        let mut words = words(arguments);
+        let base = self.with_global_arguments(words.next().unwrap_or_default());
+        if let Some(&index) = self.indexes.get(&base.to_lowercase()) {
+            let parent = &self.earlier[index];
+            self.stage = Stage {
+                variables: parent.variables.clone(),
+                unknown_image: parent.unknown_image.clone(),
+                has_missed: parent.has_missed,
+                uses: vec![index],
+                ..Stage::default()
+            };
+        } else if let Some(variables) = self.inputs.images.get(&base) {
+            self.stage.variables.clone_from(variables);
+        } else if base != "scratch" {
+            self.stage.unknown_image = Some(base);
+        }
+        let sizes = self
+            .stage
+            .variables
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + VARIABLE_BYTES);
+        self.expanded_bytes += sizes.sum::<usize>();
+        let index = self.earlier.len();
+        let names = words
+            .nth(1)
+            .map(str::to_lowercase)
+            .into_iter()
+            .chain([(index - 1).to_string()]);
+        self.indexes.extend(names.map(|name| (name, index)));
+    }
+
+    fn with_global_arguments(&mut self, word: &str) -> String {
+        let globals = &self.earlier.first().unwrap_or(&self.stage).variables;
+        if self.expanded_bytes > EXPANDED_MAX_BYTES {
+            return String::new();
+        }
+        let text = interpolate(&template(word, QUOTES), &|name| globals.get(name).cloned()).text;
+        self.expanded_bytes += text.len();
+        text
+    }
+
+    fn set_variables(&mut self, instruction: &str, arguments: &str) {
+        let (first, rest) = split_word(arguments);
+        let pairs = if instruction == "ENV" && !first.contains('=') {
+            vec![(first, Some(rest))]
+        } else {
+            let split = |word| {
+                str::split_once(word, '=').map_or((word, None), |(name, value)| (name, Some(value)))
+            };
+            words(arguments).map(split).collect()
+        };
+        // All values see the variables as they were before the instruction.
+        let mut values = Vec::new();
+        for (name, written) in pairs {
+            let given = self
+                .inputs
+                .arguments
+                .get(name)
+                .filter(|_| instruction == "ARG");
+            let global = self
+                .earlier
+                .first()
+                .and_then(|first| first.variables.get(name));
+            let value = match (given.or(global.filter(|_| written.is_none())), written) {
+                (Some(value), _) => {
+                    self.expanded_bytes += value.len();
+                    (self.expanded_bytes <= EXPANDED_MAX_BYTES).then(|| value.clone())
+                }
+                (None, written) => written.map(|written| self.expand(&template(written, QUOTES))),
+            };
+            values.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        self.stage.variables.extend(values);
+    }
+
+    fn expand(&mut self, template: &str) -> String {
+        if self.expanded_bytes > EXPANDED_MAX_BYTES {
+            return String::new();
+        }
+        let has_missed = Cell::new(false);
+        let value_of = |name: &str| {
+            let value = self.stage.variables.get(name).cloned();
+            has_missed.set(has_missed.get() || value.is_none() && name != "_");
+            value
+        };
+        let text = interpolate(template, &value_of).text;
+        self.stage.has_missed |= has_missed.get();
+        self.expanded_bytes += text.len();
+        text
+    }
+
+    /// The flags that buildah gets, each after a space. Records the stages that they name, and what is too new.
+    fn kept_flags(&mut self, instruction: &Instruction) -> String {
+        let mut kept = String::new();
+        for flag in &instruction.flags {
+            let (name, value) = flag.split_once('=').unwrap_or((flag, ""));
+            if DROPPED_FLAGS.contains(&name) {
+                continue;
+            }
+            kept.extend([" ", flag]);
+            let option = |key| value.split(',').find_map(|option| option.strip_prefix(key));
+            if let Some(stage) = (name == "--from")
+                .then_some(value)
+                .or_else(|| option("from="))
+            {
+                let stage = self.with_global_arguments(stage).to_lowercase();
+                self.stage.uses.extend(self.indexes.get(&stage));
+            }
+            let secret =
+                option("env=").map(|_| ("--mount=type=secret,env=…", SECRET_VARIABLES_VERSION));
+            let newer = NEWER_FLAGS
+                .into_iter()
+                .find(|(newer, _)| *newer == name)
+                .or(secret);
+            let installed = self.inputs.version;
+            if let Some((flag, needed)) = newer.filter(|(_, needed)| *needed > installed) {
+                let reason = format!(
+                    "`{} {flag}` needs buildah 1.{needed}, but this node has 1.{installed}: do without the flag, upgrade buildah, or build the image elsewhere and deploy it from a registry",
+                    instruction.name
+                );
+                self.refuse(instruction.line, reason);
+            }
+        }
+        kept
+    }
+
+    /// The command of a `RUN`, on one line. It stays in the shell form, so that the image's `SHELL` runs it.
+    fn run(&mut self, instruction: &Instruction) -> String {
+        let mut script = instruction.arguments.clone();
+        match &instruction.documents[..] {
+            [only] if only.word == script => {
+                script = only.text.clone().unwrap_or_default();
+                if script.starts_with("#!") {
+                    let path = self.store(SCRIPT, script);
+                    return format!(
+                        "--mount=type=bind,from={CONTEXT},source={path},target=/.here-document /.here-document"
+                    );
+                }
+            }
+            documents => script.extend(documents.iter().flat_map(|one| {
+                [
+                    "\n",
+                    one.text.as_deref().unwrap_or_default(),
+                    &one.delimiter,
+                ]
+            })),
+        }
+        // Newer versions of buildah would take `<<` for another here-document.
+        let escapes = [
+            ("\\", r"\\"),
+            ("\n", r"\n"),
+            ("'", r"'\''"),
+            ("<<", r"\0074\0074"),
+        ];
+        let escaped = escapes
+            .iter()
+            .fold(script, |text, (from, to)| text.replace(from, to));
+        format!("eval \"$(printf %b '{escaped}')\"")
+    }
+
+    /// The instructions for a `COPY` or `ADD`: one for its ordinary sources, and one for each here-document.
+    fn copy(&mut self, instruction: &Instruction, flags: &str) -> Vec<String> {
+        let mut sources: Vec<_> = words(&instruction.arguments).collect();
+        let destination = sources.pop().unwrap_or_default();
+        sources.retain(|word| !word.starts_with("<<"));
+        let mut lines = Vec::new();
+        if !sources.is_empty() {
+            lines.push(format!(
+                "{}{flags} {} {destination}",
+                instruction.name,
+                sources.join(" ")
+            ));
+        }
+        // A later `--chown` wins.
+        let mut own_flags = vec!["--chown=0:0"];
+        own_flags.extend(
+            words(flags)
+                .filter(|flag| flag.starts_with("--chown=") || flag.starts_with("--chmod=")),
+        );
+        for document in &instruction.documents {
+            let is_odd = |one: char| !one.is_alphanumeric() && !"._-+@".contains(one);
+            let text = self.content(document, instruction.line);
+            let path = self.store(&document.delimiter.replace(is_odd, "_"), text);
+            lines.push(format!(
+                "COPY --from={CONTEXT} {} {path} {destination}",
+                own_flags.join(" ")
+            ));
+        }
+        lines
+    }
+
+    /// The file that a here-document becomes. Variables are expanded, unless its delimiter is quoted.
+    fn content(&mut self, document: &HereDocument, line: usize) -> String {
+        let text = document.text.as_deref().unwrap_or_default();
+        if document.word.contains(QUOTES) {
+            return text.to_owned();
+        }
+        let template = template(text, &[]);
+        let references = template.replace("$$", "");
+        let is_name = |one: char| one.is_ascii_alphanumeric() || one == '_';
+        let mut modifiers = references
+            .split("${")
+            .skip(1)
+            .map(|rest| rest.trim_start_matches(is_name));
+        if modifiers.any(|rest| rest.starts_with(['#', '%', '/'])) {
+            let reason = "a here-document of COPY cannot use patterns such as `${NAME%suffix}`: write the file with RUN";
+            self.refuse(line, reason.to_owned());
+        }
+        let content = template
+            .split_inclusive('\n')
+            .map(|line| self.expand(line))
+            .collect();
+        self.stage.needs_image |= self.stage.has_missed && references.contains('$');
+        content
+    }
+
+    fn store(&mut self, name: &str, text: String) -> String {
+        let path = format!("{}/{name}", Digest::of(text.as_bytes()));
+        self.output.documents.insert(path.clone(), text);
+        path
+    }
+}

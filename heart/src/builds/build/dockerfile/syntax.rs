@@ -1,0 +1,185 @@
+//! Splits a Dockerfile into instructions, words and here-documents, by the rules of Docker.
+
+pub(super) const QUOTES: &[char] = &['"', '\''];
+
+/// An instruction, which may span several lines.
+#[derive(Debug, Default)]
+pub(super) struct Instruction {
+    /// The line on which it begins.
+    pub(super) line: usize,
+    /// The comments and blank lines before it.
+    pub(super) comments: String,
+    /// Its lines as they were written, without here-documents.
+    pub(super) original: String,
+    /// `ONBUILD` and a space, or nothing.
+    pub(super) prefix: &'static str,
+    /// Its name in upper case; empty for the comments at the end of the file.
+    pub(super) name: String,
+    pub(super) flags: Vec<String>,
+    /// What follows the flags, on one line.
+    pub(super) arguments: String,
+    pub(super) documents: Vec<HereDocument>,
+}
+
+#[derive(Debug)]
+pub(super) struct HereDocument {
+    /// The word that announces it, such as `<<-"EOF"`.
+    pub(super) word: String,
+    pub(super) delimiter: String,
+    /// Its text with Unix line endings; none if the delimiter is missing.
+    pub(super) text: Option<String>,
+}
+
+/// All instructions, in order.
+pub(super) fn parse(file: &str) -> Vec<Instruction> {
+    let file = file.trim_start_matches('\u{feff}');
+    let mut directives = file.lines().take_while(|line| line.starts_with('#'));
+    let has_backtick =
+        directives.any(|line| line.replace(' ', "").eq_ignore_ascii_case("#escape=`"));
+    let escape = if has_backtick { '`' } else { '\\' };
+    let mut lines = (1..).zip(file.split_inclusive('\n'));
+    let (mut instructions, mut current, mut joined) =
+        (Vec::new(), Instruction::default(), String::new());
+    while let Some((number, line)) = lines.next() {
+        let is_comment = line.trim().is_empty() || line.trim_start().starts_with('#');
+        if current.original.is_empty() {
+            current.line = number;
+            if is_comment {
+                current.comments.push_str(line);
+                continue;
+            }
+        }
+        current.original.push_str(line);
+        if is_comment {
+            continue;
+        }
+        let continued = line.trim_end().strip_suffix(escape);
+        joined.push_str(continued.unwrap_or_else(|| line.trim_end()));
+        if continued.is_some() {
+            continue;
+        }
+        current.split(&std::mem::take(&mut joined));
+        if ["RUN", "COPY", "ADD"].contains(&current.name.as_str()) {
+            let words = words(&current.arguments);
+            current.documents = words
+                .filter_map(|word| read_document(word, &mut lines))
+                .collect();
+        }
+        instructions.push(std::mem::take(&mut current));
+    }
+    instructions.push(current);
+    instructions
+}
+
+impl Instruction {
+    fn split(&mut self, text: &str) {
+        let (mut name, mut rest) = split_word(text);
+        if name.eq_ignore_ascii_case("ONBUILD") {
+            self.prefix = "ONBUILD ";
+            (name, rest) = split_word(rest);
+        }
+        self.name = name.to_ascii_uppercase();
+        while rest.starts_with("--") {
+            let (flag, next) = split_word(rest);
+            self.flags.push(flag.to_owned());
+            rest = next;
+        }
+        rest.clone_into(&mut self.arguments);
+    }
+}
+
+/// Takes the lines of the here-document that a word announces, if it announces one.
+fn read_document<'a>(
+    word: &str,
+    lines: &mut (impl Iterator<Item = (usize, &'a str)> + Clone),
+) -> Option<HereDocument> {
+    let (strips_tabs, name) = after_operator(word)?;
+    let delimiter = name.trim_start().replace(['"', '\'', '\\'], "");
+    let is_spaced = name.starts_with(char::is_whitespace);
+    if delimiter.is_empty() || delimiter.contains('<') {
+        return None;
+    }
+    let (mut ahead, mut text) = (lines.clone(), String::new());
+    let has_end = ahead.any(|(_, line)| {
+        let line = line.trim_end_matches(['\r', '\n']);
+        let line = line.trim_start_matches(|one| strips_tabs && one == '\t');
+        if line != delimiter {
+            text.extend([line, "\n"]);
+        }
+        line == delimiter
+    });
+    if is_spaced && !has_end {
+        // This is a shift, as in `$((1 << 20))`.
+        return None;
+    }
+    *lines = ahead;
+    Some(HereDocument {
+        word: word.to_owned(),
+        delimiter,
+        text: has_end.then_some(text),
+    })
+}
+
+/// For a word that begins like `<<`, `<<-` or `3<<`: whether it has the dash, and the rest.
+fn after_operator(word: &str) -> Option<(bool, &str)> {
+    let rest = word
+        .trim_start_matches(|one: char| one.is_ascii_digit())
+        .strip_prefix("<<")?;
+    Some(
+        rest.strip_prefix('-')
+            .map_or((false, rest), |rest| (true, rest)),
+    )
+}
+
+/// The words of a text, with their quotes and backslashes.
+pub(super) fn words(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let (word, rest) = split_word(text);
+        text = rest;
+        (!word.is_empty()).then_some(word)
+    })
+}
+
+/// The first word and the rest. `<< EOF` is one word.
+pub(super) fn split_word(text: &str) -> (&str, &str) {
+    let text = text.trim_start();
+    let name = after_operator(text).map_or(text, |(_, rest)| rest.trim_start());
+    let (mut quote, mut is_escaped) = (None, false);
+    let end = name.find(|one: char| {
+        match (one, quote) {
+            _ if is_escaped => is_escaped = false,
+            ('\\', None | Some('"')) => is_escaped = true,
+            ('"' | '\'', None) => quote = Some(one),
+            _ if quote == Some(one) => quote = None,
+            _ => return quote.is_none() && one.is_whitespace(),
+        }
+        false
+    });
+    let (word, rest) = text.split_at(text.len() - name.len() + end.unwrap_or(name.len()));
+    (word, rest.trim_start())
+}
+
+/// Translates Docker's backslashes and `quotes` to the syntax of `interpolate`.
+pub(super) fn template(text: &str, quotes: &[char]) -> String {
+    let (mut template, mut quote) = (String::new(), None);
+    let mut characters = text.chars().peekable();
+    while let Some(one) = characters.next() {
+        let is_quote = quotes.contains(&one) && quote.is_none_or(|open| open == one);
+        let escapes = |next: &char| {
+            one == '\\' && (quote.is_none() || quote == Some('"') && "\"$\\".contains(*next))
+        };
+        let escaped = characters.next_if(escapes);
+        if (is_quote || escaped.is_some())
+            && template.ends_with(|last: char| last.is_alphanumeric() || last == '_')
+        {
+            // This is always empty, and ends the name of a variable, as in `"$NAME"s`.
+            template.push_str("${_:+}");
+        }
+        match escaped.unwrap_or(one) {
+            _ if is_quote => quote = quote.xor(Some(one)),
+            '$' if escaped.is_some() || quote == Some('\'') => template.push_str("$$"),
+            other => template.push(other),
+        }
+    }
+    template
+}
