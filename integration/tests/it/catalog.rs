@@ -138,6 +138,7 @@ soak!(
     soak_mediawiki: "mediawiki",
     soak_node_red: "node-red",
     soak_redmine: "redmine",
+    soak_synapse: "synapse",
     soak_verdaccio: "verdaccio",
     soak_wordpress: "wordpress"
 );

@@ -1,16 +1,20 @@
 //! Safe updates: what runs at which time, and when the data goes back.
 
-use common::application::{InstanceTypeSpec, VersionSpec};
-use common::id::{InstanceTypeName, JobId};
+use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
+use common::id::{InstanceTypeName, JobId, NodeId, PluginName};
 use common::job::JobState;
-use common::manifest::service::FILESYSTEM;
-use pacemaker_core::command::{AbortJob, Command, Deploy, Restart};
+use common::manifest::runtime::IMAGE;
+use common::manifest::service::{ATTACHED, FILESYSTEM, POSTGRES};
+use common::node::Role;
+use pacemaker_core::command::{AbortJob, AttachService, Command, Deploy, RegisterNode, Restart};
 use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::settings::{Sealed, Value};
 
 use super::data_jobs::record_loaded;
-use super::lost_data::{SHOP, lead_for, record_outcome, shop};
+use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
 use super::{MAIN, current, hello, job_of};
+use crate::generators::{instance_type, node, version_spec};
 use crate::world::{Behaviour, World};
 
 /// An application with a site, a worker and files, whose update has stopped it and waits for its backup.
@@ -35,7 +39,7 @@ fn stopped_for_update(behaviour: Behaviour) -> (World, JobId) {
 
 /// The release and the type of each instance that should have a process.
 fn wanted(world: &World) -> Vec<String> {
-    let nodes = (1..=3).filter_map(|node| world.state.assignment(common::id::NodeId(node), 0));
+    let nodes = (1..=3).filter_map(|node| world.state.assignment(NodeId(node), 0));
     let instances = nodes.flat_map(|assignment| assignment.instances);
     let running = instances.filter(|one| one.goal == common::instance::InstanceGoal::Running);
     let mut all: Vec<String> = running
@@ -112,6 +116,81 @@ fn application_stays_stopped_if_its_data_cannot_go_back() {
     let failure = world.job(job).failure.clone().unwrap();
     assert!(failure.message.contains("--all=1"), "{failure:?}");
     assert_eq!(wanted(&world), [""; 0]);
+}
+
+#[test]
+fn data_that_another_application_uses_does_not_go_back() {
+    let (mut world, mut spec) = shop(69, POSTGRES);
+    spec.backs_up = true;
+    world.deploy(&spec, Behaviour::Good, true).unwrap();
+    lead_for(&mut world, 10_000);
+    let other = world.deploy_ok(&version_spec("other", vec![instance_type("web", 1)]));
+    let attach = Command::AttachService(AttachService {
+        application: other.application,
+        name: name(),
+        service: Some(ServiceSpec {
+            plugin: PluginName::parse(ATTACHED).unwrap(),
+            ..spec.services[0].clone()
+        }),
+        of: Some(ServiceReference {
+            application: SHOP,
+            service: name(),
+        }),
+    });
+    world.apply(&attach).unwrap();
+    lead_for(&mut world, 10_000);
+    let (job, _) = world.deploy(&spec, Behaviour::FailsToStart, true).unwrap();
+    lead_for(&mut world, 10_000);
+
+    complete_backup(&mut world);
+    lead_for(&mut world, 10_000);
+
+    let failure = world.job(job).failure.clone().unwrap();
+    assert!(failure.message.contains("stays stopped"), "{failure:?}");
+    assert!(world.state.applications()[&SHOP].stopped.is_some());
+    let orders = world.state.wanted_backups();
+    assert!(orders.iter().all(|due| due.order.restore.is_none()));
+}
+
+#[test]
+fn release_commands_of_an_update_reach_the_image_of_a_database() {
+    let mut world = World::new(69, 1);
+    let mut description = node(1, &[Role::Heart, Role::Router]);
+    let abilities = ["1", "network"].map(str::to_owned).into();
+    let plugin = PluginName::parse(IMAGE).unwrap();
+    description.runtimes.insert(plugin, abilities);
+    let register = Command::RegisterNode(RegisterNode { description });
+    world.apply(&register).unwrap();
+    let runtime = format!("plugin: {IMAGE}, version: 1");
+    let text = format!(
+        "manifest: {{format: 1}}
+application: {{name: hello, backup_first: true, release: {{instance: web, commands: [migrate]}}}}
+instances:
+  - {{name: web, port: 80, runtime: {{{runtime}, parameters: {{image: 'wiki:1'}}}}}}
+  - {{name: db, port: 5432, public: false, runtime: {{{runtime}, parameters: {{image: 'db:1', volumes: ['db:/srv']}}}}}}
+"
+    );
+    let mut spec = common::manifest::parse(&text).unwrap().spec;
+    assert!(spec.store_volumes());
+    for _ in 0..2 {
+        world.deploy(&spec, Behaviour::Good, true).unwrap();
+        lead_for(&mut world, 10_000);
+    }
+    assert_eq!(wanted(&world), [""; 0]);
+
+    complete_backup(&mut world);
+
+    let mut during_release = Vec::new();
+    for _ in 0..1000 {
+        let assignment = world.state.assignment(NodeId(1), 0).unwrap();
+        if assignment.builds.iter().any(|build| build.is_release) {
+            during_release.push(wanted(&world));
+        }
+        world.step();
+    }
+    during_release.dedup();
+    assert_eq!(during_release, [["1 db"]]);
+    assert_eq!(wanted(&world), ["2 db", "2 web"]);
 }
 
 #[test]
