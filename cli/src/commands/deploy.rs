@@ -235,9 +235,9 @@ pub(crate) async fn deploy_source(
     source.check_links(&action)?;
     let manifest = read_manifest(arguments, &action)?;
     let connection = Connection::to_workspace(global).await?;
-    let application = manifest.checked.spec.application.clone();
+    let application = &manifest.checked.spec.application;
     if arguments.skips == Skip::SameCommit
-        && let Some(unchanged) = find_unchanged(&connection, arguments, &application).await?
+        && let Some(unchanged) = find_unchanged(&connection, arguments, application).await?
     {
         return Ok(unchanged);
     }
@@ -245,14 +245,23 @@ pub(crate) async fn deploy_source(
         directory: &source.directory,
         named,
     };
-    let deployed = deploy_checked(&connection, arguments, manifest, &project).await;
-    if deployed.is_ok() {
-        crate::connection::access::refresh(&connection.client, &connection.url).await;
-    }
-    match deployed {
+    let deployed = deploy_changed(&connection, arguments, manifest, &project).await?;
+    crate::connection::access::refresh(&connection.client, &connection.url).await;
+    Ok(deployed)
+}
+
+/// Deploys a checked manifest, or returns the current release if the arguments skip what that already is.
+async fn deploy_changed(
+    connection: &Connection,
+    arguments: &DeployArguments,
+    manifest: Manifest,
+    project: &Project<'_>,
+) -> CommandResult<DeployOutput> {
+    let application = manifest.checked.spec.application.clone();
+    match deploy_checked(connection, arguments, manifest, project).await {
         // The folder has not changed, or the same commit was deployed while this one waited for its turn.
         Err(error) if error.code == code::UNCHANGED => {
-            let unchanged = find_unchanged(&connection, arguments, &application).await?;
+            let unchanged = find_unchanged(connection, arguments, &application).await?;
             unchanged.ok_or(error)
         }
         deployed => deployed,
@@ -301,7 +310,7 @@ pub(crate) async fn deploy(
         directory: &arguments.directory,
         named: &arguments.directory,
     };
-    deploy_checked(connection, arguments, manifest, &project).await
+    deploy_changed(connection, arguments, manifest, &project).await
 }
 
 fn deploy_action(directory: &Path) -> String {

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use self::answers::Answers;
 use self::catalog::{Catalog, CatalogArguments, Entry};
-use super::deploy::{self, DeployArguments, DeployOutput};
+use super::deploy::{self, DeployArguments, DeployOutput, Skip};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::error::{CommandError, CommandResult, code};
@@ -197,6 +197,11 @@ impl Installation<'_> {
             image: Some(format!("the recipe {}", self.entry.recipe.id.name)),
             origin: self.entry.origin(),
             backup: is_update,
+            // An update stops the application, so a script that runs every night must not repeat it.
+            skips: match is_update {
+                true => Skip::SameFiles,
+                false => Skip::Nothing,
+            },
             ..DeployArguments::default()
         };
         deploy::deploy(self.connection, &arguments).await
@@ -204,13 +209,17 @@ impl Installation<'_> {
 
     fn describe(&self, deployed: &DeployOutput, answers: &Answers, is_update: bool) -> String {
         let (name, recipe) = (self.name, &self.entry.recipe);
-        let verb = if is_update { "Updated" } else { "Installed" };
+        let state = match (is_update, deployed.job) {
+            (false, _) => format!("Installed `{name}`"),
+            (true, Some(_)) => format!("Updated `{name}`"),
+            (true, None) => format!("`{name}` is up to date"),
+        };
         let url = deployed
             .urls
             .first()
             .map_or("", |url| url.trim_end_matches('/'));
         let mut lines = vec![format!(
-            "{verb} `{name}`: {} {}.",
+            "{state}: {} {}.",
             recipe.id.name, recipe.id.version
         )];
         lines.extend(deployed.urls.iter().cloned());

@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{DevProcess, eventually};
+use integration::{DevProcess, PmOutput, eventually, pm_program};
 use serde_json::Value;
 use testing::{need, require};
 use tokio::process::Command;
@@ -18,9 +19,18 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
+/// Runs `pm` with only the test's own time limit, because a build downloads for minutes.
 async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
-    let words: Vec<&str> = line.split(' ').collect();
-    Ok(dev.pm(&words).await?.success()?.stdout)
+    let output = Command::new(pm_program()?)
+        .args(line.split(' '))
+        .env("XDG_CONFIG_HOME", dev.config_home())
+        .env_remove("PM_URL")
+        .env_remove("PM_TOKEN")
+        .env_remove("PM_WORKSPACE")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    Ok(PmOutput::from(output.await?).success()?.stdout)
 }
 
 /// The script of a recipe, with what it needs to sign in.
@@ -205,6 +215,8 @@ async fn failed_update_goes_back_with_its_database_and_files() -> Result<()> {
             .stdout,
         "1\n3\n"
     );
+    let again = install("3", &["--update"]).await?.success()?;
+    assert!(again.stdout.contains("is up to date"), "{}", again.stdout);
     let older = install("1", &["--update"]).await?.failure()?;
     assert!(older.stderr.contains("has the older 1"), "{}", older.stderr);
     for line in [
