@@ -335,10 +335,12 @@ impl Checker<'_> {
 
     /// Rejects control characters: none is safe in arguments, variables and logs alike.
     fn is_clean(&mut self, text: &str, position: Position, path: &Path) -> bool {
-        // Health checks write HTTP requests, and the files of images may be from Windows.
+        // Health checks write HTTP requests, the files of images may be from Windows, and entrypoints convert those.
         let allows_return = || {
             let path = path.to_string();
-            path.contains(".parameters.healthcheck.") || path.contains(".parameters.contents")
+            ["healthcheck.", "contents", "entrypoint"]
+                .iter()
+                .any(|key| path.contains(&format!(".parameters.{key}")))
         };
         let control = |character: &char| match character {
             '\n' | '\t' => false,

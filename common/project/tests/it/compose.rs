@@ -163,7 +163,7 @@ fn missing_secret_is_generated_required_or_left_out() {
 
 #[test]
 fn one_shot_services_run_once_after_what_they_depend_on() {
-    let services = "  db: {image: d:1, healthcheck: {test: \"a\\r\\nb\"}}
+    let services = "  db: {image: d:1, entrypoint: [tr, \"\\r\"], healthcheck: {test: \"a\\r\\nb\"}}
   schema: {image: a:1, depends_on: {db: {condition: service_healthy}}}
   seed: {image: a:1, restart: 'no', depends_on: {schema: {condition: service_completed_successfully}}}
   web: {image: a:1, ports: ['80:80'], depends_on: {seed: {condition: service_completed_successfully}}}";
