@@ -106,8 +106,8 @@ impl Translation<'_> {
         (!sites.is_empty() || !types.is_empty() && !has_site).then_some(sites)
     }
 
-    /// The one service that a file without a catalog's conventions means as its site.
-    fn guess_site(&self, draft: &mut Draft) -> Option<Site> {
+    /// The services that are not databases, tools or one-shot services.
+    fn possible_sites(&self) -> Vec<&Service> {
         let is_application = |service: &&Service| {
             let product = service.product(&self.scope);
             Database::plugin_of(&product).is_none()
@@ -120,6 +120,12 @@ impl Translation<'_> {
         if all.is_empty() && self.running().count() == 1 {
             all.extend(self.running().filter(|one| self.publishes(one, |_| true)));
         }
+        all
+    }
+
+    /// The one service that a file without a catalog's conventions means as its site.
+    fn guess_site(&self, draft: &mut Draft) -> Option<Site> {
+        let all = self.possible_sites();
         let has_dependency = |one: &Service| {
             self.running()
                 .any(|other| one.condition_for(&other.name).is_some())

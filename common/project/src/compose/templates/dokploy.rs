@@ -78,26 +78,29 @@ pub(super) fn read(
     }
     let sites = sites(&resolver.domains);
     for service in services {
-        let mut paths = service
-            .items("env_file")
-            .filter_map(|(layer, node)| layer.path(node.get("path").unwrap_or(node).text()?));
-        let has_file = paths.any(|path| path == ENV_FILE);
-        drop(paths);
-        for (name, _) in env.iter().filter(|_| has_file) {
-            let is_name = pattern!(r"^[A-Za-z_]\w*$").is_match(name);
-            let value = if is_name {
-                format!("${{{name}}}")
-            } else {
-                scope.shared.get(name).cloned().unwrap_or_default()
-            };
-            service.environment.entry(name.clone()).or_insert(value);
-        }
+        add_env_file(service, &env, scope);
     }
     Ok(Template {
         sites: Some(sites),
         files,
         has_env_file: true,
     })
+}
+
+/// Gives the template's variables to a service that reads `.env`.
+fn add_env_file(service: &mut Service, env: &[(String, String)], scope: &Scope) {
+    let has_file = service
+        .items("env_file")
+        .filter_map(|(layer, node)| layer.path(node.get("path").unwrap_or(node).text()?))
+        .any(|path| path == ENV_FILE);
+    for (name, _) in env.iter().filter(|_| has_file) {
+        let value = if pattern!(r"^[A-Za-z_]\w*$").is_match(name) {
+            format!("${{{name}}}")
+        } else {
+            scope.shared.get(name).cloned().unwrap_or_default()
+        };
+        service.environment.entry(name.clone()).or_insert(value);
+    }
 }
 
 /// Turns the texts of a template into templates for the cluster.

@@ -246,7 +246,8 @@ impl Rewriter<'_> {
                 .earlier
                 .first()
                 .and_then(|first| first.variables.get(name));
-            let value = match (given.or(global.filter(|_| written.is_none())), written) {
+            let global = global.filter(|_| written.is_none());
+            let value = match (given.or(global), written) {
                 (Some(value), _) => {
                     self.expanded_bytes += value.len();
                     (self.expanded_bytes <= EXPANDED_MAX_BYTES).then(|| value.clone())
