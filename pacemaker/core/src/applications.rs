@@ -32,7 +32,6 @@ pub(crate) mod rules;
 pub(crate) mod scale;
 mod series;
 mod switch;
-pub(crate) mod update;
 pub(crate) mod versions;
 mod view;
 mod warm;

@@ -19,7 +19,8 @@ mod previews;
 mod release_effects;
 mod risks;
 pub(crate) mod stopping;
-pub(crate) mod transfer;
+mod transfer;
+mod update;
 mod write;
 
 use std::collections::BTreeMap;

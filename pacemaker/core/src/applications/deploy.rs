@@ -23,13 +23,13 @@ use super::checks::{
 use super::claims::check_claims;
 use super::features::version_feature;
 use super::packages::no_package;
-use super::update::add_backup_step;
 use crate::cluster::VersionPlacement;
 use crate::jobs::steps_of_deployment;
 use crate::limits::{APPLICATIONS_MAX, VERSIONS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
+use crate::records::jobs::add_backup_step;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::Sealed;
 use crate::records::updates::{Update, UpdateStage};

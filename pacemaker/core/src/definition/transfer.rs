@@ -74,7 +74,7 @@ impl State {
     }
 
     /// The services whose data can be copied. Databases come last, so that they are copied first.
-    pub(crate) fn copied_services(&self, application: &Application) -> Vec<ServiceName> {
+    pub(super) fn copied_services(&self, application: &Application) -> Vec<ServiceName> {
         let used = application
             .current_version()
             .into_iter()
@@ -88,7 +88,7 @@ impl State {
     }
 
     /// True if no process of an application can write.
-    pub(crate) fn is_quiet(&self, application: &Application) -> bool {
+    pub(super) fn is_quiet(&self, application: &Application) -> bool {
         let mut instances = application
             .versions
             .values()
@@ -99,7 +99,7 @@ impl State {
     }
 
     /// Fails as busy while a service has an order, and afterwards if that has failed.
-    pub(crate) fn check_order_ended(
+    pub(super) fn check_order_ended(
         &self,
         id: ApplicationId,
         service: &ServiceName,
@@ -137,7 +137,7 @@ impl State {
 }
 
 /// Fails as busy, so that a transfer or an update continues after a later command.
-pub(crate) fn wait_until(condition: bool) -> Result<(), Rejection> {
+pub(super) fn wait_until(condition: bool) -> Result<(), Rejection> {
     condition
         .then_some(())
         .ok_or_else(|| RejectionCode::Busy.with(""))

@@ -11,11 +11,11 @@ use common::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, has_pages};
-use crate::applications::update::BACKUP_STEP;
 use crate::instances::{Level, has_reached};
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::health::PageCheck;
+use crate::records::jobs::BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;

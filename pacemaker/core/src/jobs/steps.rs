@@ -18,12 +18,11 @@ use common::job::{JobKind, JobState, StepName};
 use common::protocol::ProtocolVersion;
 
 use crate::action::Action;
-use crate::applications::update::BACKUP_STEP;
 use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
-use crate::records::jobs::{DATA_STEP, FINAL_BACKUP_STEP, JobRecord};
+use crate::records::jobs::{BACKUP_STEP, DATA_STEP, FINAL_BACKUP_STEP, JobRecord};
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;

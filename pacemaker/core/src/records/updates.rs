@@ -1,4 +1,4 @@
-//! The record of a safe update: see `applications::update`.
+//! The record of a safe update: see `definition::update`.
 
 use common::id::{JobId, VersionNumber};
 use serde::{Deserialize, Serialize};

@@ -15,34 +15,20 @@ use common::id::ApplicationId;
 use common::job::{JobFailure, StepName};
 use common::protocol::ProtocolVersion;
 
-use crate::definition::transfer::wait_until;
+use super::transfer::wait_until;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::health::PageCheck;
-use crate::records::jobs::{FINAL_BACKUP_STEP, JobRecord};
+use crate::records::jobs::{BACKUP_STEP, JobRecord};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::updates::{Update, UpdateStage};
 use crate::services::backup_sets::{BackUpSet, RestoreSet};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The step that stops the application and backs it up. Released clients could not read a new kind of step.
-pub(crate) const BACKUP_STEP: StepName = FINAL_BACKUP_STEP;
-
-/// Changes the steps of a deployment so that all slow work is done before the application stops.
-pub(super) fn add_backup_step(steps: &mut Vec<StepName>) {
-    let release = steps
-        .iter()
-        .copied()
-        .find(|step| *step == StepName::Release);
-    steps.retain(|step| *step != StepName::Release);
-    let start = steps.partition_point(|step| *step < StepName::Start);
-    steps.splice(start..start, [BACKUP_STEP].into_iter().chain(release));
-}
-
 impl State {
     /// True if a version is deployed as a safe update: by request, or because it has other code and its manifest says so.
-    pub(super) fn needs_backup_first(
+    pub(crate) fn needs_backup_first(
         &self,
         application: &Application,
         next: &Version,
@@ -244,7 +230,7 @@ impl Transition<'_> {
     }
 
     /// Ends an update whose release has become current. The previous one stays stopped, because the data has changed.
-    pub(super) fn complete_update(&mut self, id: ApplicationId) {
+    pub(crate) fn complete_update(&mut self, id: ApplicationId) {
         let application = self.application(id).filter(|one| one.update.is_some());
         let Some(application) = application else {
             return;
