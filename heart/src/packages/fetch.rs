@@ -48,7 +48,7 @@ const FETCHES_MAX: usize = 4;
 /// requested at once.
 const LOW_SPACE_COPIES: u64 = 4;
 
-/// How many times layers usually grow, at most, when they are unpacked.
+/// Unpacked layers are usually at most this many times their compressed size.
 const LAYER_GROWTH: u64 = 3;
 
 type Outcome = Option<Result<(), Failure>>;

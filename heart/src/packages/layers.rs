@@ -21,7 +21,7 @@ const MAX_BYTES: u64 = 2 * IMAGES_MAX_BYTES;
 /// They take at most one in this many bytes of the disk, because losing them only costs time.
 const DISK_SHARE: u64 = 5;
 
-/// How much of a layer to hash at once.
+/// The size of the buffer for hashing a layer.
 const READ_BYTES: usize = 128 << 10;
 
 /// The layers of one application. Each file is named after its SHA-256 digest, here and in a build.

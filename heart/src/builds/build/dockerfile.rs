@@ -31,7 +31,7 @@ use crate::machine::tools::run_tool;
 use crate::sandbox::Mount;
 use rewrite::{BuildInputs, Rewritten, SCRIPT, Variables, rewrite};
 
-/// Where `buildah.sh` looks for the rewritten file.
+/// The directory in which `buildah.sh` expects the rewritten file.
 const SANDBOX_PATH: &str = "/run/paasmaker/rewritten";
 
 /// A larger file is built as it is. The longest real ones have some ten kilobytes.

@@ -27,8 +27,7 @@ const PUSHES_AT_ONCE: usize = 16;
 const ATTEMPTS: u32 = 5;
 /// The pauses between those attempts. Together, they last about as long as an election.
 const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// How long a peer may accept no data and give no answer, for each gibibyte: at the end, it verifies and flushes the
-/// file.
+/// The timeout for a stalled peer, per gibibyte. A peer is silent while it verifies and flushes the complete file.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -37,7 +37,7 @@ const VARIABLE_BYTES: usize = 64;
 
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// What a rewrite depends on, besides the Dockerfile.
+/// The inputs of a rewrite, other than the Dockerfile.
 #[derive(Debug, Default)]
 pub(super) struct BuildInputs {
     /// The minor version of buildah.

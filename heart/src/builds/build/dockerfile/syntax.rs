@@ -16,7 +16,7 @@ pub(super) struct Instruction {
     /// Its name in upper case; empty for the comments at the end of the file.
     pub(super) name: String,
     pub(super) flags: Vec<String>,
-    /// What follows the flags, on one line.
+    /// The text after the flags, joined into one line.
     pub(super) arguments: String,
     pub(super) documents: Vec<HereDocument>,
 }
