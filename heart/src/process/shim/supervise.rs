@@ -295,7 +295,12 @@ impl<'a> Supervision<'a> {
         self.deadline = Some(Instant::now() + grace);
         // Signal the group only while the main process has not been reaped, because its number cannot be reused until
         // then.
-        if self.ending.is_none() {
+        if self.ending.is_some() {
+            return;
+        }
+        if is_init && init::handles_signal(self.record.application.pid, signal) {
+            rustix::process::kill_process(self.application, signal).ok();
+        } else {
             rustix::process::kill_process_group(self.application, signal).ok();
         }
     }
