@@ -29,7 +29,7 @@ use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::run_tool;
 use crate::sandbox::Mount;
-use rewrite::{BuildInputs, Rewritten, SCRIPT, Variables, rewrite};
+use rewrite::{BuildInputs, Rewritten, SCRIPT, Variables, WORKING_DIRECTORY, rewrite};
 
 /// The directory in which `buildah.sh` expects the rewritten file.
 const SANDBOX_PATH: &str = "/run/paasmaker/rewritten";
@@ -108,7 +108,9 @@ async fn variables_of(
 ) -> Result<Variables, RegistryError> {
     let image = RemoteImage::new(name, registries)?;
     let config = image.config(&image.digest().await?).await?;
-    let pairs = config.variables();
+    let pairs = config
+        .variables()
+        .chain([(WORKING_DIRECTORY, config.directory())]);
     Ok(pairs
         .map(|(name, value)| (name.into(), value.into()))
         .collect())

@@ -1,8 +1,9 @@
 //! Dockerfiles with syntax that is newer than the node's `buildah`.
 
 use anyhow::Result;
+use integration::eventually;
 
-use super::{cluster, deploy, page, run_inside};
+use super::{cluster, deploy, page, pm, run_inside};
 
 const DOCKERFILE: &str = r#"FROM busybox:1
 ARG WHO=world
@@ -52,4 +53,30 @@ async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<(
     );
     dev.mark_passed();
     Ok(())
+}
+
+/// Like s6, this init needs its helper during the shutdown.
+const INIT: &str = r#"FROM busybox:1
+WORKDIR /srv
+RUN --mount=target=source cp source/init /init
+EXPOSE 8000
+CMD ["sh", "/init"]
+"#;
+
+#[tokio::test]
+async fn only_an_init_that_handles_the_stop_signal_gets_it() -> Result<()> {
+    let (dev, _registry) = cluster().await?;
+    let script = "httpd -f -p 8000 & trap 'wget -q -O- 127.0.0.1:8000/index.html; exit' TERM
+        echo stopped in order >index.html; wait";
+    deploy(&dev, "init", &[("Dockerfile", INIT), ("init", script)])
+        .await?
+        .success()?;
+
+    pm(&dev, "stop init").await?;
+
+    eventually("the init has used its helper", async || {
+        let log = pm(&dev, "logs init").await.ok()?;
+        log.contains("stopped in order").then_some(())
+    })
+    .await
 }

@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use common::application::image::interpolation::interpolate;
 use common::digest::Digest;
@@ -15,8 +16,17 @@ const CONTEXT: &str = "pm-here-documents";
 /// The file name of a here-document that `RUN` executes. No delimiter gives this name.
 pub(super) const SCRIPT: &str = "=script";
 
-/// Flags that only tune Docker's cache or its health checks.
-const DROPPED_FLAGS: [&str; 2] = ["--link", "--start-interval"];
+/// Flags that only tune Docker's cache or its health checks, or that name the network which builds have anyway.
+const DROPPED_FLAGS: [&str; 4] = [
+    "--link",
+    "--start-interval",
+    "--network=default",
+    "--network=host",
+];
+
+/// The advice for an instruction that this node cannot build.
+const ALTERNATIVES: &str =
+    "do without it, upgrade buildah, or build the image elsewhere and deploy it from a registry";
 
 /// Flags that cannot be rewritten, and the minor version of buildah that first supports each.
 const NEWER_FLAGS: [(&str, u32); 4] = [
@@ -28,6 +38,12 @@ const NEWER_FLAGS: [(&str, u32); 4] = [
 
 /// The same for `RUN --mount=type=secret,env=NAME`.
 const SECRET_VARIABLES_VERSION: u32 = 44;
+
+/// The version of buildah in Debian 12. It lacks more, which came in versions that are not known here.
+const OLDEST_VERSION: u32 = 28;
+
+/// The entry for the working directory among the variables. No variable has this name.
+pub(super) const WORKING_DIRECTORY: &str = "=directory";
 
 /// The most text that variables may produce in one file, because each `ENV A=$A$A` doubles it.
 const EXPANDED_MAX_BYTES: usize = 16 << 20;
@@ -78,6 +94,8 @@ struct Stage {
     has_missed: bool,
     /// True if a here-document may depend on such a variable.
     needs_image: bool,
+    /// True if a variable has a pattern, so that its value is not known here.
+    has_pattern: bool,
     /// The stages that it starts from, copies from, or mounts.
     uses: Vec<usize>,
     refusal: Option<Refusal>,
@@ -150,7 +168,21 @@ impl Rewriter<'_> {
         match name {
             _ if !instruction.prefix.is_empty() => {}
             "FROM" => self.begin_stage(arguments),
-            "ARG" | "ENV" => self.set_variables(name, arguments),
+            "ARG" | "ENV" => {
+                if has_pattern(&template(arguments, QUOTES)) {
+                    self.stage.has_pattern = true;
+                    self.refuse_on_oldest(line, "a pattern such as `${NAME%suffix}`");
+                }
+                self.set_variables(name, arguments);
+            }
+            "WORKDIR" => {
+                let path = self.expand(&template(arguments, QUOTES));
+                if let Some(path) = self.absolute(&path) {
+                    self.stage
+                        .variables
+                        .insert(WORKING_DIRECTORY.to_owned(), path);
+                }
+            }
             _ => {}
         }
         let flags = self.kept_flags(instruction);
@@ -160,7 +192,7 @@ impl Rewriter<'_> {
             _ => self.copy(instruction, &flags),
         };
         self.output.text.push_str(&instruction.comments);
-        if instruction.documents.is_empty() && words(&flags).count() == instruction.flags.len() {
+        if instruction.documents.is_empty() && words(&flags).eq(&instruction.flags) {
             self.output.text.push_str(&instruction.original);
         } else {
             let lines = lines
@@ -181,6 +213,47 @@ impl Rewriter<'_> {
         self.stage.refusal.get_or_insert(Refusal { line, reason });
     }
 
+    fn refuse_on_oldest(&mut self, line: usize, feature: &str) {
+        let installed = self.inputs.version;
+        if installed <= OLDEST_VERSION {
+            let reason = format!(
+                "buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES}"
+            );
+            self.refuse(line, reason);
+        }
+    }
+
+    /// A path in the working directory; none if that is the one of a base image that is not known yet.
+    fn absolute(&mut self, path: &str) -> Option<String> {
+        let directory = self.stage.variables.get(WORKING_DIRECTORY);
+        if directory.is_none() && self.stage.unknown_image.is_some() && !path.starts_with('/') {
+            return None;
+        }
+        let path = Path::new("/")
+            .join(directory.map_or("", String::as_str))
+            .join(path);
+        self.expanded_bytes += path.as_os_str().len();
+        Some(path.components().collect::<PathBuf>().display().to_string())
+    }
+
+    /// The options of a `--mount`. Buildah wants an absolute target, and has no private caches.
+    fn mount(&mut self, options: &str) -> String {
+        let options = options
+            .split(',')
+            .map(|option| match option.split_once('=') {
+                Some(("sharing", "private")) => "sharing=locked".to_owned(),
+                Some((key @ ("target" | "dst" | "destination"), path))
+                    if !path.starts_with(['/', '$', '"', '\'']) =>
+                {
+                    let absolute = self.absolute(path);
+                    self.stage.needs_image |= absolute.is_none() || self.stage.has_missed;
+                    format!("{key}={}", absolute.as_deref().unwrap_or(path))
+                }
+                _ => option.to_owned(),
+            });
+        options.collect::<Vec<_>>().join(",")
+    }
+
     fn begin_stage(&mut self, arguments: &str) {
         self.earlier.push(std::mem::take(&mut self.stage));
         let mut words = words(arguments);
@@ -191,6 +264,7 @@ impl Rewriter<'_> {
                 variables: parent.variables.clone(),
                 unknown_image: parent.unknown_image.clone(),
                 has_missed: parent.has_missed,
+                has_pattern: parent.has_pattern,
                 uses: vec![index],
                 ..Stage::default()
             };
@@ -280,10 +354,19 @@ impl Rewriter<'_> {
         let mut kept = String::new();
         for flag in &instruction.flags {
             let (name, value) = flag.split_once('=').unwrap_or((flag, ""));
-            if DROPPED_FLAGS.contains(&name) {
+            if DROPPED_FLAGS.contains(&name) || DROPPED_FLAGS.contains(&flag.as_str()) {
                 continue;
             }
-            kept.extend([" ", flag]);
+            if name == "--mount" {
+                kept.extend([" --mount=", &self.mount(value)]);
+            } else {
+                kept.extend([" ", flag]);
+            }
+            if ["--keep-git-dir", "--unpack"].contains(&name)
+                || name == "--chmod" && value.contains(['+', '-', '=']) && !value.contains('$')
+            {
+                self.refuse_on_oldest(instruction.line, &format!("`{flag}`"));
+            }
             let option = |key| value.split(',').find_map(|option| option.strip_prefix(key));
             if let Some(stage) = (name == "--from")
                 .then_some(value)
@@ -301,7 +384,7 @@ impl Rewriter<'_> {
             let installed = self.inputs.version;
             if let Some((flag, needed)) = newer.filter(|(_, needed)| *needed > installed) {
                 let reason = format!(
-                    "`{} {flag}` needs buildah 1.{needed}, but this node has 1.{installed}: do without the flag, upgrade buildah, or build the image elsewhere and deploy it from a registry",
+                    "`{} {flag}` needs buildah 1.{needed}, but this node has 1.{installed}: {ALTERNATIVES}",
                     instruction.name
                 );
                 self.refuse(instruction.line, reason);
@@ -382,13 +465,8 @@ impl Rewriter<'_> {
             return text.to_owned();
         }
         let template = template(text, &[]);
-        let references = template.replace("$$", "");
-        let is_name = |one: char| one.is_ascii_alphanumeric() || one == '_';
-        let mut modifiers = references
-            .split("${")
-            .skip(1)
-            .map(|rest| rest.trim_start_matches(is_name));
-        if modifiers.any(|rest| rest.starts_with(['#', '%', '/'])) {
+        let has_references = template.replace("$$", "").contains('$');
+        if has_pattern(&template) || has_references && self.stage.has_pattern {
             let reason = "a here-document of COPY cannot use patterns such as `${NAME%suffix}`: write the file with RUN";
             self.refuse(line, reason.to_owned());
         }
@@ -396,7 +474,22 @@ impl Rewriter<'_> {
             .split_inclusive('\n')
             .map(|line| self.expand(line))
             .collect();
-        self.stage.needs_image |= self.stage.has_missed && references.contains('$');
+        self.stage.needs_image |= self.stage.has_missed && has_references;
+        let is_set = |name: &str| {
+            self.stage
+                .variables
+                .get(name)
+                .map(|value| value.chars().take(1).collect())
+        };
+        let mut missing = template
+            .lines()
+            .flat_map(|line| interpolate(line, &is_set).required);
+        if self.stage.unknown_image.is_none() && missing.next().is_some() {
+            self.refuse(
+                line,
+                "the here-document requires a variable that is not set".to_owned(),
+            );
+        }
         content
     }
 
@@ -405,4 +498,15 @@ impl Rewriter<'_> {
         self.output.documents.insert(path.clone(), text);
         path
     }
+}
+
+/// True if a template removes or replaces a pattern in a variable.
+fn has_pattern(template: &str) -> bool {
+    let is_name = |one: char| one.is_ascii_alphanumeric() || one == '_';
+    let references = template.replace("$$", "");
+    let mut modifiers = references.split("${").skip(1);
+    modifiers.any(|rest| {
+        rest.trim_start_matches(is_name)
+            .starts_with(['#', '%', '/'])
+    })
 }

@@ -67,6 +67,7 @@ pub(super) fn parse(file: &str) -> Vec<Instruction> {
         }
         instructions.push(std::mem::take(&mut current));
     }
+    current.split(&joined);
     instructions.push(current);
     instructions
 }

@@ -194,3 +194,45 @@ fn a_linked_dockerfile_is_read_only_inside_the_source() {
     assert_eq!(read(&source, "inside").unwrap(), "FROM a");
     assert!(read(&source, "outside").is_err());
 }
+
+#[test]
+fn mounts_get_absolute_targets_and_flags_that_buildah_knows() {
+    let text = rewritten(
+        "ARG D=b\nWORKDIR /a\nWORKDIR $D\nRUN --mount=target=. --mount=type=cache,dst=c,sharing=private x\n\
+         RUN --network=host y\nCOPY --link a /b \\",
+    )
+    .text;
+
+    let expected =
+        "RUN --mount=target=/a/b --mount=type=cache,dst=/a/b/c,sharing=locked x\nRUN y\nCOPY a /b";
+    assert!(text.trim_end().ends_with(expected), "{text}");
+}
+
+#[test]
+fn a_relative_mount_is_in_the_directory_of_the_base_image() {
+    let (file, mut inputs) = ("FROM base\nWORKDIR b\nRUN --mount=target=c x\n", inputs());
+    assert_eq!(rewrite(file, &inputs).unwrap().needed_images.len(), 1);
+    let directory = [(WORKING_DIRECTORY.to_owned(), "/a".to_owned())];
+    inputs.images.insert("base".to_owned(), directory.into());
+
+    let text = rewrite(file, &inputs).unwrap().text;
+
+    assert!(text.ends_with("RUN --mount=target=/a/b/c x\n"), "{text}");
+}
+
+#[test]
+fn instructions_that_would_fail_later_or_change_silently_are_refused() {
+    for (instruction, reason) in [
+        ("COPY --chmod=+x a /b", "support `--chmod=+x`"),
+        ("ADD --unpack a /b", "support `--unpack`"),
+        ("ARG M=${V%%.*}", "support a pattern"),
+        ("COPY <<A /b\n${V:?needed}\nA", "requires a variable"),
+    ] {
+        let refusal = refusal(&format!("FROM scratch\n{instruction}\n"));
+
+        assert!(
+            refusal.starts_with("2: ") && refusal.contains(reason),
+            "{refusal}"
+        );
+    }
+}
