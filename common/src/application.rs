@@ -61,6 +61,9 @@ pub struct VersionSpec {
     /// True if a deployment of other code backs up the data first, and returns to it if it fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backs_up: bool,
+    /// True if another node keeps a copy of its directories.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
     /// The recipe that it was installed from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recipe: Option<RecipeVersion>,
@@ -487,7 +490,7 @@ pub struct ServiceSpec {
     /// Extensions of PostgreSQL that the platform creates in the database.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
-    /// True if its managed PostgreSQL has a standby.
+    /// True if its managed server or its directory has a standby.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
 }

@@ -73,6 +73,16 @@ const DELETIONS: char = '@';
 /// can have this name.
 pub const REPLACED_FILES: &str = "@replaced";
 
+/// The number of a copy that is not a standby's. It is deleted after its only use.
+pub const TEMPORARY_COPY: u64 = 0;
+
+/// The directory in [`REPLACED_FILES`] for a copy of all directories: its files on the node that receives it, and its
+/// index on the one that sends it. Each standby has its own number.
+#[must_use]
+pub fn copy_directory(number: u64) -> String {
+    format!("{DELETIONS}copy-{number}")
+}
+
 /// The name of a service's directory on its node. It never repeats the name of a deleted one.
 #[must_use]
 pub fn directory_name(service: &ServiceName, deletions: u32) -> String {

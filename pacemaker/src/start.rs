@@ -51,8 +51,8 @@ use crate::raft::{self, Proposer};
 use crate::services::ServiceDuty;
 use crate::ssh;
 use crate::storage::backups::{
-    Archiver, BackupSchedule, Discards, JobProgress, OldDataDeletions, Recoveries, TestRestores,
-    Upgrades,
+    Archiver, BackupSchedule, DataDrains, Discards, FileStandbys, JobProgress, OldDataDeletions,
+    Recoveries, Rescues, TestRestores, Upgrades,
 };
 use crate::storage::blobs::Blobs;
 use crate::storage::cluster_backup::ScheduledBackups;
@@ -319,6 +319,9 @@ fn start_data_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
         replica: Arc::clone(&api.replica),
         logs: api.job_logs.clone(),
     }));
+    tasks.spawn(duties.clone().run(FileStandbys(backups.clone())));
+    tasks.spawn(duties.clone().run(Rescues(backups.clone())));
+    tasks.spawn(duties.clone().run(DataDrains(backups.clone())));
     tasks.spawn(duties.clone().run(Upgrades(backups.clone())));
     tasks.spawn(duties.clone().run(OldDataDeletions(backups.clone())));
     tasks.spawn(duties.clone().run(backups.clone()));

@@ -54,7 +54,10 @@ impl Database {
             | ClientTask::Pack
             | ClientTask::Unpack
             | ClientTask::Send
-            | ClientTask::Receive => false,
+            | ClientTask::Receive
+            | ClientTask::SendRound
+            | ClientTask::ReceiveRound
+            | ClientTask::TakeOver => false,
         }
     }
 
@@ -80,7 +83,10 @@ impl Database {
             | ClientTask::Pack
             | ClientTask::Unpack
             | ClientTask::Send
-            | ClientTask::Receive => Err(failed("the service is not a directory")),
+            | ClientTask::Receive
+            | ClientTask::SendRound
+            | ClientTask::ReceiveRound
+            | ClientTask::TakeOver => Err(failed("the service is not a directory")),
             ClientTask::Export => export::export(self),
             ClientTask::Backup => export::back_up(self),
             ClientTask::Import => import::import(self),

@@ -11,26 +11,23 @@ mod kept;
 mod merge;
 mod moment;
 mod sqlite;
+pub(crate) mod transfer;
 
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use common::api::backups::FileConsistency;
 use common::freeze::SOCKET_VARIABLE;
-use host::remove_if_present;
 
 use self::archive::Part;
-use self::kept::{KeptFiles, force_rename, sync};
+use self::kept::KeptFiles;
 use self::sqlite::Copies;
 use super::{ClientTask, DataSelector, failed};
 use crate::database::test_restore::print_contents;
 use crate::error::ToolError;
-
-/// The directory for data that arrives from another machine. No service can have this name.
-const INCOMING: &str = "@arriving";
 
 pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Result<(), ToolError> {
     match (task, selector.with, selector.keep) {
@@ -69,51 +66,10 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         (ClientTask::Load | ClientTask::Swap | ClientTask::Discard, ..) => {
             Err(failed("`--with` and `--keep` must choose the files"))
         }
-        (
-            ClientTask::Pack
-            | ClientTask::Unpack
-            | ClientTask::Send
-            | ClientTask::Receive
-            | ClientTask::Url
-            | ClientTask::Connect,
-            ..,
-        ) => Err(failed(
+        _ => Err(failed(
             "the service is a directory: use `pm service export` and `import`",
         )),
     }
-}
-
-/// Sends or receives all directories of an application, and the files that restores replaced.
-pub(super) fn run_all(task: ClientTask, paths: &[PathBuf]) -> Result<(), ToolError> {
-    let first = paths.first();
-    let first = first.ok_or_else(|| failed("the application has no directory service"))?;
-    let replaced = open(first)?.all_replaced();
-    // The client of an aborted move may take a moment to end.
-    let lock = fs::File::open(&replaced).map_err(replace_error)?;
-    lock.lock().map_err(replace_error)?;
-    let incoming = replaced.join(INCOMING);
-    remove_if_present(&incoming).map_err(replace_error)?;
-    if let ClientTask::Unpack | ClientTask::Receive = task {
-        let received = receive(task, &incoming, paths);
-        let removed = remove_if_present(&incoming).map_err(replace_error);
-        return received.and(removed);
-    }
-    let mut parts: Vec<Part> = paths.iter().filter_map(|path| Part::named(path)).collect();
-    parts.extend(Part::named(&replaced));
-    if task == ClientTask::Send {
-        let output = io::BufWriter::new(io::stdout().lock());
-        moment::stream::send(parts, io::stdin().lock(), output).map_err(copy_error)?;
-    } else {
-        // The application has stopped, so its databases need no copies.
-        archive::pack(
-            &parts,
-            &Copies::new().map_err(copy_error)?,
-            io::stdout().lock(),
-        )?;
-    }
-    // The agent has been told to start nothing here. It must remember that even after a power cut, because another
-    // machine will soon have the files.
-    sync(&replaced).map_err(|error| failed(format!("could not write to the disk: {error}")))
 }
 
 /// The last line on standard error tells the leader how the files were read.
@@ -160,35 +116,6 @@ fn import(path: &Path) -> Result<(), ToolError> {
         unpack(&new)?;
         merge::merge(&new, files.live(), &old)
     })
-}
-
-fn receive(task: ClientTask, incoming: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
-    fs::create_dir(incoming).map_err(replace_error)?;
-    if task == ClientTask::Unpack {
-        return unpack(incoming).and_then(|()| install_incoming(incoming, paths));
-    }
-    let copy = incoming.join("files");
-    moment::stream::receive(&copy, io::stdin().lock(), io::stdout()).map_err(copy_error)?;
-    install_incoming(&copy, paths)
-}
-
-/// Puts the files from another machine in place. They replace any that are left here from an earlier move.
-fn install_incoming(incoming: &Path, paths: &[PathBuf]) -> Result<(), ToolError> {
-    let mut replaced = PathBuf::new();
-    for path in paths {
-        let files = open(path)?;
-        let packed = incoming.join(path.file_name().unwrap_or_default());
-        files.replace(|new| force_rename(&packed, new).map_err(replace_error))?;
-        replaced = files.all_replaced();
-    }
-    let old_files = incoming.join(replaced.file_name().unwrap_or_default());
-    for directory in fs::read_dir(old_files).into_iter().flatten().flatten() {
-        let target = replaced.join(directory.file_name());
-        let moved =
-            remove_if_present(&target).and_then(|()| force_rename(&directory.path(), &target));
-        moved.map_err(replace_error)?;
-    }
-    sync(&replaced).map_err(replace_error)
 }
 
 fn unpack(directory: &Path) -> Result<(), ToolError> {

@@ -60,12 +60,34 @@ pub enum ClientTask {
     Unpack,
     /// Write all directories while the application runs, and their last changes when standard input ends.
     Send,
-    /// Replace all directories with what `send` writes.
+    /// Replace all directories with what `send` writes, or keep it next to them.
     Receive,
+    /// Write the changes of all directories up to one moment, for a standby.
+    SendRound,
+    /// Update a standby's copy with what `send-round` writes.
+    ReceiveRound,
+    /// Replace all directories with a standby's copy.
+    TakeOver,
     /// Print the service's URL.
     Url,
     /// Connect standard input and output to the server.
     Connect,
+}
+
+impl ClientTask {
+    /// True for a task on all directories of the application.
+    const fn is_on_all(self) -> bool {
+        matches!(
+            self,
+            Self::Pack
+                | Self::Unpack
+                | Self::Send
+                | Self::Receive
+                | Self::SendRound
+                | Self::ReceiveRound
+                | Self::TakeOver
+        )
+    }
 }
 
 /// Selects data next to the live data, for the client of a service. `pm service` never shows these numbers.
@@ -77,7 +99,7 @@ pub(crate) struct DataSelector {
     /// The number under which the replaced data is kept.
     #[arg(long, value_name = "NUMBER")]
     keep: Option<u64>,
-    /// The number of the kept data to open, to put in place, or to delete.
+    /// The number of the kept data to open, to put in place, or to delete; or that of a standby.
     #[arg(long, value_name = "NUMBER")]
     with: Option<u64>,
     /// Leave out the rows in a test.
@@ -103,8 +125,8 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
         beside: selector,
     } = arguments;
     let task = *task;
-    if let ClientTask::Pack | ClientTask::Unpack | ClientTask::Send | ClientTask::Receive = task {
-        return directory::run_all(task, &directories()?);
+    if task.is_on_all() {
+        return directory::transfer::run(task, &directories()?, selector);
     }
     match (find(task, service.as_ref())?, selector.database.clone()) {
         (Service::Database(database), None) => match selector.with {

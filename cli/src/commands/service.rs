@@ -18,6 +18,7 @@ pub(crate) mod restore;
 mod sets;
 mod standby;
 pub(crate) mod store;
+mod takeover;
 mod transfer;
 mod tunnel;
 mod upgrade;
@@ -90,8 +91,14 @@ pub(crate) enum ServiceVerb {
     ///
     /// It is copied while it runs, and then stops for the last changes. A database with a standby only pauses for a second.
     Move(moving::MoveArguments),
-    /// Keep a second server of a managed PostgreSQL on another node, which takes over if the first one dies.
+    /// Keep a copy of a managed database, or of an application's files, on another node.
+    ///
+    /// That of a PostgreSQL has every write, and takes over by itself. Others are up to a minute old.
     Standby(standby::StandbyArguments),
+    /// Continue with the standby of a service whose machine is down; its last writes will be missing.
+    ///
+    /// Without a service, this concerns all of the application that wait for it.
+    Takeover(takeover::TakeoverArguments),
     /// Let a PostgreSQL on this machine serve although its standby and the pacemakers are gone.
     ForcePrimary(standby::ForceArguments),
     /// Upgrade a managed PostgreSQL to the newest major version on its node.
@@ -165,6 +172,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
         ServiceVerb::Store(arguments) => store::run(connection, arguments).await,
         ServiceVerb::Rotate(target) => change::rotate(connection, target).await,
         ServiceVerb::Standby(arguments) => standby::run(connection, arguments).await,
+        ServiceVerb::Takeover(arguments) => takeover::run(connection, arguments).await,
         ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_) => {
             unreachable!("it needs no connection")
         }

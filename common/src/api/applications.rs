@@ -366,7 +366,7 @@ pub struct ServiceView {
     /// The last upgrade of its managed server, as long as the old data is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgraded: Option<UpgradeView>,
-    /// The standby of its managed server, if one is wanted or is being removed.
+    /// The standby of its data, if one is wanted or is being removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::standby::StandbyView>,
     /// The copies of its data: the current ones, and then the others in the order in which a recovery prefers them.
@@ -383,7 +383,7 @@ pub struct ServiceView {
 impl ServiceView {
     /// The copies that can be restored, best first.
     pub fn sources(&self) -> impl Iterator<Item = &DataCopy> {
-        self.copies.iter().filter(|copy| copy.at.is_some())
+        self.copies.iter().filter(|copy| copy.is_stored())
     }
 
     /// The best copy of each kind in each location.

@@ -32,7 +32,7 @@ pub struct DataCopy {
 pub enum CopyKind {
     /// The data that the application uses.
     Live,
-    /// A standby that has every acknowledged write.
+    /// A standby. It has every acknowledged write, unless it has a time.
     Standby,
     /// The archived log of a PostgreSQL.
     Archive,
@@ -45,6 +45,12 @@ impl DataCopy {
     #[must_use]
     pub fn survives(&self, node: NodeId) -> bool {
         self.nodes != [node]
+    }
+
+    /// True if it can be restored.
+    #[must_use]
+    pub const fn is_stored(&self) -> bool {
+        matches!(self.kind, CopyKind::Archive | CopyKind::Backup)
     }
 
     /// `the archive`, `backup 3`.
@@ -70,7 +76,7 @@ impl DataCopy {
         let test = match self.is_proven {
             Some(true) => ", proven",
             Some(false) => ", failed its test",
-            None if self.at.is_some() => ", not proven",
+            None if self.is_stored() => ", not proven",
             None => "",
         };
         let survives = match self.nodes.len() {

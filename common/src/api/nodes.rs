@@ -268,6 +268,9 @@ pub struct NodeView {
     /// Services whose data exists only on this node, apart from backups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<StoredData>,
+    /// True while a drain has data to move to other nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_moving_data: bool,
     /// When its certificate expires.
     pub certificate_expires: Option<Timestamp>,
     /// The protocol version of its program, if it has reported one to the leader.

@@ -1,21 +1,32 @@
-//! The standby of a managed PostgreSQL, and the activity of a database.
+//! The standby of a managed server or a directory, and the activity of a database.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::services::OrderAccepted;
 use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, NodeId, ServiceName};
 use crate::rights::UserRole;
-use crate::time::Span;
+use crate::time::{Span, Timestamp};
 
 /// Add or remove the standby of a service. `services` of the application shows its progress.
 pub const SET: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<StandbyRequest>, ()> = Endpoint::put(
     "/v1/applications/{application}/services/{service}/standby",
     "change the standby of the service",
-    "Add or remove the standby of a managed PostgreSQL; `services` of the application shows its progress",
+    "Add or remove the standby of a managed server or a directory; `services` of the application shows its progress",
 )
 .answers(204)
 .role(UserRole::Developer);
+
+/// Continue with the asynchronous standby of a service whose machine is down.
+pub const TAKE_OVER: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<OrderAccepted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/services/{service}/takeover",
+        "let the standby of the service take over",
+        "Continue with the standby's copy of a service whose machine is down; later writes are missing",
+    )
+    .answers(202)
+    .role(UserRole::Operator);
 
 /// Show the sessions of a database. The text of queries may contain data, so viewers cannot read it.
 pub const ACTIVITY: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<DatabaseActivity>> =
@@ -34,7 +45,7 @@ pub struct StandbyRequest {
     pub wanted: bool,
 }
 
-/// The standby of a database.
+/// The standby of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StandbyView {
     /// The node of the primary.
@@ -44,11 +55,25 @@ pub struct StandbyView {
     pub node: Option<NodeId>,
     /// True if it has every acknowledged write, and can take over.
     pub is_in_sync: bool,
+    /// The time of an asynchronous standby's copy, which has all earlier writes; omitted until the first is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Timestamp>,
+    /// True if the machine with the live data is down, and a user can let the copy take over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_takeover: bool,
     /// Its state in words.
     pub summary: String,
     /// Why the primary or the standby does not work as it should.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
+}
+
+impl StandbyView {
+    /// True if it has a complete copy.
+    #[must_use]
+    pub const fn has_copy(&self) -> bool {
+        self.is_in_sync || self.at.is_some()
+    }
 }
 
 /// The sessions of a database at one moment.

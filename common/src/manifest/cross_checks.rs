@@ -84,7 +84,7 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         let path = Path::root().key("services").index(index).key("name");
         service_names.claim(service.get("name"), &path, str::to_owned, faults);
         check_directory(service, &path, faults);
-        check_postgres_keys(service, index, faults);
+        check_keys_of_kind(service, index, faults);
     }
 }
 
@@ -165,21 +165,29 @@ fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
     }
 }
 
-/// Only PostgreSQL has extensions and a standby. What the name of an offer stands for is not known here.
-fn check_postgres_keys(node: &Node, index: usize, faults: &mut Faults) {
+/// Only PostgreSQL has extensions, and only data on the cluster's machines has a standby. What the name of an offer
+/// stands for is not known here.
+fn check_keys_of_kind(node: &Node, index: usize, faults: &mut Faults) {
     let plugin = node.get("plugin").and_then(Node::text);
-    let is_other = plugin.is_some_and(|plugin| {
-        service::names().any(|name| name == plugin)
-            && service::server(plugin).is_none_or(|server| server.shared != service::POSTGRES)
-    });
-    for (key, what) in [("extensions", "extensions"), ("standby", "a standby")] {
-        if let Some(entry) = node.entry(key).filter(|_| is_other) {
+    let Some(plugin) = plugin.filter(|plugin| service::names().any(|name| name == *plugin)) else {
+        return;
+    };
+    let server = service::server(plugin);
+    for (key, is_allowed, message) in [
+        (
+            "extensions",
+            server.is_some_and(|server| server.shared == service::POSTGRES),
+            "only a PostgreSQL database has extensions",
+        ),
+        (
+            "standby",
+            server.is_some() || is_directory(node),
+            "only a database or a directory has a standby",
+        ),
+    ] {
+        if let Some(entry) = node.entry(key).filter(|_| !is_allowed) {
             let path = Path::root().key("services").index(index).key(key);
-            faults.push(
-                entry.position,
-                &path,
-                format!("only a PostgreSQL database has {what}"),
-            );
+            faults.push(entry.position, &path, message);
         }
     }
 }

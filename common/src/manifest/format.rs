@@ -121,6 +121,11 @@ static APPLICATION: Table = Table {
             Shape::Boolean,
         ),
         Key::optional(
+            "standby",
+            "True to keep a recent copy of the application's kept paths, volumes and directories on another machine.",
+            Shape::Boolean,
+        ),
+        Key::optional(
             "apt",
             "Debian packages to install for this application alone.",
             Shape::List(&image::APT),

@@ -62,6 +62,7 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         skips_comparison: application.get("compare_releases").is_some()
             && !boolean(application, "compare_releases")?,
         backs_up: boolean(application, "backup_first")?,
+        standby: boolean(application, "standby")?,
         recipe: recipe::recipe(root)?.map(|recipe| recipe.id),
         logs: application.get("logs").map(logs).transpose()?,
         prepare: prepare(application, &env)?,

@@ -409,6 +409,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
     };
     VersionSpec {
         skips_comparison: false,
+        standby: false,
         backs_up: false,
         recipe: None,
         application: ApplicationName::parse(&format!("application-{number}")).unwrap(),

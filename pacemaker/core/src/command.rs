@@ -113,6 +113,8 @@ commands! {
     services::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
     services::copies { CopyBackup }
+    services::file_standby { StepFileStandby }
+    services::file_standby::takeover { RecordRescue, TakeOver }
     services::final_backups { ExpireFinalBackups }
     services::moves { MoveFiles }
     services::offers { ChangeOffer }

@@ -195,3 +195,6 @@ pub const ADDED_SERVICES_MAX: usize = 100;
 
 /// The deleted applications that can be brought back. Each keeps its settings and packages.
 pub const DELETED_DEFINITIONS_MAX: usize = 200;
+
+/// The age above which the standby of files is a problem: it has missed three rounds.
+pub const STANDBY_AGE_MAX: Span = Span::seconds(60);

@@ -45,6 +45,8 @@ impl Feature {
     pub(crate) const NOTIFICATIONS: Self = Self::third("notifications");
     pub(crate) const DATA_JOBS: Self =
         Self::fourth("sets of backups, and jobs for restores and moves");
+    pub(crate) const FILE_STANDBY: Self =
+        Self::fourth("standbys of files, MariaDB, Redis and MongoDB");
     pub(crate) const NETWORK: Self =
         Self::fourth("the firewall, public addresses and address records");
     pub(crate) const DEFINITIONS: Self =

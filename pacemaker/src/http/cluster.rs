@@ -104,6 +104,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
             problems.extend(state.copy_problems());
         }
         problems.extend(state.problems_of_standbys());
+        problems.extend(state.problems_of_file_standbys(api.replica.now()));
         problems.extend(state.problems_of_certificates(wall_clock()));
         problems.extend(state.problems_of_backups(wall_clock()));
         problems.extend(state.describe_network_faults(&reports));

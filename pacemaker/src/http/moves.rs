@@ -35,8 +35,12 @@ async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
     let voters = group.voters();
     let live = api.members.live_members(&group).await.into_iter();
     let reachable: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
-    let loss = api
-        .read(|state| state.consequences_of_losing(call.path, &reports, voters.len(), &reachable));
+    let (node, now) = (call.path, api.replica.now());
+    let loss = api.read(|state| {
+        let mut loss = state.consequences_of_losing(node, &reports, voters.len(), &reachable)?;
+        loss.suffers.extend(state.standbys_after_losing(node, now));
+        Some(loss)
+    });
     loss.ok_or_else(|| missing(call.path))
 }
 

@@ -1,12 +1,13 @@
-//! The standby of a database, and its activity.
+//! The standby of a service, and the activity of a database.
 
 use std::io;
 use std::sync::Arc;
 
 use common::api::NoQuery;
-use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest};
+use common::api::services::OrderAccepted;
+use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest, TAKE_OVER};
 use common::id::{ApplicationId, ServiceName};
-use pacemaker_core::command::{Command, SetStandby};
+use pacemaker_core::command::{Command, SetStandby, TakeOver};
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
@@ -14,7 +15,11 @@ use crate::http::error::{ApiResult, Failure};
 use crate::services;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&SET, set), typed(&ACTIVITY, activity)]
+    vec![
+        typed(&SET, set),
+        typed(&TAKE_OVER, take_over),
+        typed(&ACTIVITY, activity),
+    ]
 }
 
 async fn set(
@@ -28,6 +33,19 @@ async fn set(
         is_wanted: call.body.wanted,
     });
     api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn take_over(
+    api: Arc<Api>,
+    call: Call<(ApplicationId, ServiceName)>,
+) -> ApiResult<OrderAccepted> {
+    let (application, service) = call.path;
+    let command = Command::TakeOver(TakeOver {
+        application,
+        service: service.clone(),
+    });
+    api.propose(call.key.once(command)).await?;
+    super::services::last_files_order(&api, application, &service)
 }
 
 async fn activity(

@@ -10,8 +10,10 @@ use common::id::InstanceTypeName;
 use common::instance::InstanceState;
 use common::metrics::Names;
 use common::node::NodeState;
+use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::records::applications::{Version, VersionGoal};
+use pacemaker_core::records::users::Scope;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -120,6 +122,15 @@ impl Collector for Cluster {
             "Applications by state",
             &states,
         )?;
+        let now = self.replica.now();
+        gauge(
+            &mut encoder,
+            "standby_age_seconds",
+            "Age of the copies that asynchronous standbys have",
+            &self
+                .replica
+                .read(|state| standby_ages(state, self.names, now)),
+        )?;
         let wanted = instances
             .iter()
             .map(|(labels, count)| (labels.clone(), count.wanted));
@@ -186,6 +197,23 @@ fn count_applications(state: &State, names: Names) -> BTreeMap<Labels, u64> {
         *counts.entry(labels).or_default() += 1;
     }
     counts
+}
+
+/// Without names, the age of the oldest copy.
+fn standby_ages(state: &State, names: Names, now: Timestamp) -> BTreeMap<Labels, u64> {
+    let mut ages = BTreeMap::from_iter((names == Names::Hidden).then(Default::default));
+    for (id, service, age) in state.standby_ages(now) {
+        let (workspace, application) = state.scope_names(Scope::Application(id));
+        let mut labels = Labels::new();
+        if names == Names::Shown {
+            labels.extend(workspace.map(|stub| ("workspace", stub.to_string())));
+            labels.extend(application.map(|name| ("application", name.to_string())));
+            labels.push(("service", service.to_string()));
+        }
+        let oldest: &mut u64 = ages.entry(labels).or_default();
+        *oldest = age.duration().as_secs().max(*oldest);
+    }
+    ages
 }
 
 fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {

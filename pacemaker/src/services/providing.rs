@@ -211,7 +211,7 @@ impl ServiceDuty {
             let source = self
                 .context
                 .read(|state| state.source_of(work.application, service));
-            if !matches!(source, Source::Own(_)) {
+            if !matches!(source, Source::Own(_)) && !service.is_directory() {
                 let line = format!(
                     "notice: service `{}` gets no standby, because it is on an administrator's server; only managed servers have one\n",
                     service.name

@@ -17,6 +17,9 @@ mod archive_index;
 pub(crate) mod bucket;
 mod chain;
 mod client;
+mod drains;
+mod file_standby;
+mod file_stream;
 mod gzip;
 mod moves;
 mod recovery;
@@ -54,6 +57,8 @@ use crate::services::Transfer;
 
 pub(crate) use self::archive::Archiver;
 use self::client::output;
+pub(crate) use self::drains::DataDrains;
+pub(crate) use self::file_standby::{FileStandbys, Rescues};
 use self::gzip::compress;
 pub(crate) use self::recovery::Recoveries;
 pub(crate) use self::storage::read;
@@ -215,10 +220,15 @@ impl BackupRunner {
 
     /// Tries an order once, and returns what was stored.
     async fn execute(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
-        let (order, BackupPermits { backups, restores }) = (&attempt.0.order, &*self.permits);
+        let (
+            order,
+            BackupPermits {
+                backups, restores, ..
+            },
+        ) = (&attempt.0.order, &*self.permits);
         self.ready(attempt.0).await?;
         if let Some(moves) = order.moves {
-            with_permit(restores, self.move_files(attempt, moves)).await
+            with_permit(restores, Box::pin(self.move_files(attempt, moves))).await
         } else if let Some(object) = &order.adopts {
             with_permit(restores, self.adopt(&object.place))
                 .await

@@ -9,7 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
 use common::application::image::VOLUMES;
-use common::assignment::{DISK_RESERVE_BYTES, service_of_directory};
+use common::assignment::{
+    DISK_RESERVE_BYTES, TEMPORARY_COPY, copy_directory, service_of_directory,
+};
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -111,7 +113,8 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
     command.args(["--extract", "--preserve-permissions", "--file=-"]);
     // With volumes, this runs as root of a user namespace. The application's other files belong to that user.
     let is_volumes = |name: &OsStr| {
-        service_of_directory(&name.to_string_lossy()) == VOLUMES || name == super::INCOMING
+        service_of_directory(&name.to_string_lossy()) == VOLUMES
+            || name == &*copy_directory(TEMPORARY_COPY)
     };
     if !directory.iter().any(is_volumes) {
         command.arg("--no-same-owner");
@@ -159,7 +162,7 @@ fn option(name: &str, path: &Path) -> OsString {
 }
 
 /// Fails before the disk is full, because the application needs space too.
-pub(super) fn check_space(disk: &File) -> Result<(), ToolError> {
+fn check_space(disk: &File) -> Result<(), ToolError> {
     let found = fstatvfs(disk)
         .map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
     if found.f_bavail.saturating_mul(found.f_frsize) > DISK_RESERVE_BYTES {

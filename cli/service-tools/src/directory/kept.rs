@@ -73,9 +73,19 @@ impl KeptFiles {
         &self.live
     }
 
-    /// The directory with the replaced files of all services of the application.
-    pub(super) fn all_replaced(&self) -> PathBuf {
-        self.live.with_file_name(REPLACED_FILES)
+    /// The directory with everything that was replaced in this one.
+    pub(super) fn replaced_directory(&self) -> &Path {
+        &self.replaced
+    }
+
+    /// True if files are kept under a number.
+    pub(super) fn has(&self, number: u64) -> bool {
+        self.replaced_path(number).exists()
+    }
+
+    /// True if an earlier process has begun the restore with this number, but not completed it.
+    pub(super) fn is_swapping(&self, number: u64) -> bool {
+        self.state(number, NEW).exists() || self.state(number, ENTERING).exists()
     }
 
     /// The path of the files that were replaced under a number.
@@ -108,9 +118,8 @@ impl KeptFiles {
         number: u64,
         fill: impl FnOnce(&Path) -> Result<(), ToolError>,
     ) -> Result<(), ToolError> {
-        let [new, entering] = [NEW, ENTERING].map(|state| self.state(number, state));
-        if !self.replaced_path(number).exists() && !new.exists() && !entering.exists() {
-            self.fill(number, &new, fill)?;
+        if !self.has(number) && !self.is_swapping(number) {
+            self.fill(number, &self.state(number, NEW), fill)?;
         }
         self.swap_in(number).map_err(replace_error)
     }
@@ -159,10 +168,9 @@ impl KeptFiles {
 
     /// Replaces the live files with those that are kept under a number, and keeps the old ones under another.
     pub(super) fn swap(&self, from: u64, number: u64) -> io::Result<()> {
-        let [new, entering, origin] =
-            [NEW, ENTERING, ORIGIN].map(|state| self.state(number, state));
-        if !self.replaced_path(number).exists() && !new.exists() && !entering.exists() {
-            if !self.replaced_path(from).exists() {
+        let [new, origin] = [NEW, ORIGIN].map(|state| self.state(number, state));
+        if !self.has(number) && !self.is_swapping(number) {
+            if !self.has(from) {
                 let reason = "the old files are no longer on this machine";
                 return Err(io::Error::new(io::ErrorKind::NotFound, reason));
             }
@@ -240,6 +248,12 @@ impl KeptFiles {
         }
         Ok(())
     }
+}
+
+/// The directory with the replaced files of all services, next to the directory of one.
+pub(super) fn all_replaced(path: &Path) -> io::Result<PathBuf> {
+    let replaced = on_common_mount(path)?.with_file_name(REPLACED_FILES);
+    fs::create_dir_all(&replaced).map(|()| replaced)
 }
 
 /// The path of the same directory in the mount that has all directories of the application. Files cannot be renamed

@@ -1,29 +1,35 @@
-//! Copies of one moment, as after a power cut, for backups and moves.
+//! Copies of one moment, as after a power cut, for backups, moves and standbys.
 //!
 //! ```text
 //! passes while the application runs ─► freeze ─► last pass ─► thaw ─► the copy gets its names, owners and modes
 //! ```
 //!
 //! Each pass of `tracker` passes on the blocks that have changed since the one before. `assembly` keeps them by file
-//! number, so that renaming and deleting need no work until the end. For a move, `stream` connects the two.
+//! number, so that renaming and deleting need no work until the end. Between machines, `stream` connects the two, and
+//! `store` keeps the result for the next time.
 
 mod assembly;
-pub(super) mod stream;
+mod store;
+mod stream;
 mod tracker;
 
 use std::ffi::OsString;
+use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use common::assignment::DISK_RESERVE_BYTES;
 use common::freeze::{DONE, FREEZE_LIMIT, SOCKET_VARIABLE};
 use common::time::Span;
+use rustix::fs::FileType;
 use serde::{Deserialize, Serialize};
 
 use self::assembly::Assembly;
-use self::tracker::Tracker;
+pub(super) use self::store::StoredCopy;
+pub(super) use self::stream::{send_move, send_round};
+use self::tracker::{BlockWriter, Index, Tracker};
 use super::archive::Part;
 
 /// The unit in which changes are found. Its hash takes a two-thousandth of that in memory.
@@ -39,7 +45,7 @@ struct Block {
 }
 
 /// A name in a directory, with everything but the bytes of its file.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Entry {
     path: OsString,
     /// The number of its file, which hard links share.
@@ -53,6 +59,12 @@ struct Entry {
     /// The target of a symbolic link.
     target: Option<OsString>,
     attributes: Attributes,
+}
+
+impl Entry {
+    fn is_file(&self) -> bool {
+        FileType::from_raw_mode(self.mode) == FileType::RegularFile
+    }
 }
 
 /// The names and values of extended attributes, which include ACLs.
@@ -73,23 +85,36 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
             "their machine does not have twice their size free",
         ));
     }
-    let assembly = Assembly::new(target)?;
-    let mut write = |block, bytes: &[u8]| assembly.write(block, bytes);
-    let mut tracker = Tracker::new(vec![Part::all_of(live)]);
+    let assembly = Assembly::new(target.with_extension("numbered"))?;
+    let mut write = |block, bytes: &[u8]| assembly.write_if_room(block, bytes);
+    let mut tracker = Tracker::new(vec![Part::all_of(live)], Index::default());
     for _ in 0..FREEZES_MAX {
         tracker.catch_up(&mut write)?;
-        let started = Instant::now();
-        let freeze = Freeze::begin();
-        let entries = tracker.pass(&mut write)?;
-        if freeze.and_then(Freeze::end).is_ok() {
-            let frozen = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
-            return assembly.finish(&entries).map(|()| frozen);
+        if let Some(frozen) = frozen_pass(&mut tracker, &mut write)? {
+            assembly.set_sizes(tracker.entries())?;
+            fs::create_dir(target)?;
+            assembly.link(target, tracker.entries())?;
+            assembly.remove()?;
+            return Ok(Span(u64::try_from(frozen.as_millis()).unwrap_or(u64::MAX)));
         }
     }
-    Err(io::Error::other(format!(
+    Err(freeze_too_short())
+}
+
+/// Makes a pass while the application is frozen, and returns how long that took. None if it did not stay frozen.
+fn frozen_pass(tracker: &mut Tracker, write: BlockWriter<'_>) -> io::Result<Option<Duration>> {
+    let started = Instant::now();
+    let freeze = Freeze::begin();
+    tracker.pass(write)?;
+    let has_lasted = freeze.and_then(Freeze::end).is_ok();
+    Ok(has_lasted.then(|| started.elapsed()))
+}
+
+fn freeze_too_short() -> io::Error {
+    io::Error::other(format!(
         "their last changes could not be read within a freeze of {}s",
         FREEZE_LIMIT.as_secs()
-    )))
+    ))
 }
 
 /// A frozen application, which continues when this is dropped.

@@ -60,7 +60,7 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
         .map_err(suggest_list)?;
     let mut seen = view(connection, node, &action).await?;
     for data in &seen.data {
-        connection.inform(&move_data_hint(node, data));
+        connection.inform(&describe_data(&seen, data));
     }
     if !detach {
         connection.progress.spin(&action);
@@ -77,7 +77,7 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
         connection.progress.clear();
     }
     connection.print(&seen, |seen| {
-        if seen.instances == 0 {
+        if seen.instances == 0 && !seen.is_moving_data {
             let router = if seen.node.description.roles.contains(&Role::Router) {
                 " Its router still serves requests, but tells load balancers on /healthz to send them elsewhere."
             } else {
@@ -93,16 +93,22 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
     })
 }
 
-/// How to move data that draining leaves in place.
-fn move_data_hint(node: NodeId, data: &StoredData) -> String {
+/// What happens to data on the node. It stays if no other node can take it, or if a pacemaker is too old to move it.
+fn describe_data(seen: &NodeView, data: &StoredData) -> String {
     let StoredData {
         workspace,
         application,
         service,
         ..
     } = data;
+    if seen.is_moving_data {
+        return format!(
+            "`{service}` of `{application}` is copied to another node, and stops briefly for the last changes"
+        );
+    }
     format!(
-        "`{service}` of `{application}` stays on node {node} with its data; to move it, run `pm service move {} {service} --to NODE`",
+        "`{service}` of `{application}` stays on node {} with its data; to move it, run `pm service move {} {service} --to NODE`",
+        seen.node.id,
         with_workspace(application.as_str(), workspace)
     )
 }
@@ -134,7 +140,7 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
             Err(error) => return Err(connection.failed(action)(error)),
         };
         last_contact = Instant::now();
-        if seen.instances == 0 {
+        if seen.instances == 0 && !seen.is_moving_data {
             return Ok(seen);
         }
         if seen.node.state == NodeState::Down
@@ -161,6 +167,10 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
             connection.inform(&text);
         } else if changed.elapsed() > STALLED_AFTER {
             changed = Instant::now();
+            if seen.is_moving_data {
+                connection.inform("data is still on the node: `pm job list` shows its moves");
+                continue;
+            }
             connection.inform(&format!(
                 "no progress for {}s: check that another node can take the instances. `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
                 STALLED_AFTER.as_secs()

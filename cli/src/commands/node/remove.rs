@@ -70,7 +70,7 @@ fn only_copies(node: NodeId, data: &[StoredData]) -> String {
     });
     let table = table(&["APPLICATION", "SERVICE", "LAST BACKUP"], rows);
     format!(
-        "Only node {node} has this data:\n{table}\nApplications that use it do not run until you restore a backup, or until the machine is back (`pm node readmit {node}`)."
+        "Only node {node} has this data:\n{table}\nApplications that use it do not run until you restore a backup or let a standby take over, or until the machine is back (`pm node readmit {node}`)."
     )
 }
 

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use common::api::services::{MOVE, MoveRequest};
+use common::manifest::service::POSTGRES;
 use serde_json::json;
 
 use super::backup::{ServiceRef, follow, show_job};
@@ -33,7 +34,12 @@ pub(super) async fn run(connection: &Connection, arguments: &MoveArguments) -> C
     let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     // The cluster explains that a shared directory needs no move. A switchover is too short to ask about.
-    if !yes && !service.is_shared_directory() && service.standby.is_none() {
+    let is_switchover = service.standby.is_some()
+        && service
+            .kind
+            .as_ref()
+            .is_some_and(|kind| kind.as_str() == POSTGRES);
+    if !yes && !service.is_shared_directory() && !is_switchover {
         let what = match &service.server {
             Some(server) => format!("`{server}`, the server of `{name}`,"),
             None => format!("`{}`, with all its directories,", application.name),

@@ -43,7 +43,7 @@ pub(crate) struct ForceArguments {
     yes: bool,
 }
 
-/// Adds a standby and waits until it is in sync, or removes it.
+/// Adds a standby and waits until it has a copy, or removes it.
 pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -> CommandResult {
     let StandbyArguments { target, off } = arguments;
     let action = format!(
@@ -61,7 +61,7 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
         service
             .standby
             .as_ref()
-            .is_none_or(|one| one.is_in_sync || one.trouble.is_some())
+            .is_none_or(|one| one.has_copy() || one.trouble.is_some())
     };
     let standby = wait_until(
         connection,
@@ -73,7 +73,7 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
     .standby;
     if let Some(reason) = standby
         .as_ref()
-        .filter(|one| !one.is_in_sync)
+        .filter(|one| !one.has_copy())
         .and_then(|one| one.trouble.clone())
     {
         let next = "the cluster keeps trying, and `pm service show` has the progress";

@@ -129,7 +129,7 @@ static SERVICE_TABLE: Table = Table {
         ),
         Key::optional(
             "standby",
-            "Keep a second PostgreSQL server on another machine, which takes over if the first one dies.",
+            "Keep a copy of a managed database or a directory on another machine, which can take over if the first one dies.",
             Shape::Boolean,
         ),
     ],

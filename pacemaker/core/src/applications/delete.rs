@@ -175,7 +175,12 @@ impl Transition<'_> {
             return;
         };
         let logs = application.gone.iter().map(|one| one.node);
-        let nodes: BTreeSet<NodeId> = logs.chain(application.data_node).collect();
+        let standby = &application.file_standby;
+        let copies = standby
+            .copies()
+            .map(|copy| copy.node)
+            .chain(standby.former.keys().copied());
+        let nodes: BTreeSet<NodeId> = logs.chain(application.data_node).chain(copies).collect();
         for node in nodes {
             if let Some(node) = self.node(node) {
                 node.deleted_applications.push(id);

@@ -6,6 +6,7 @@
 use common::application::keep::KeptPath;
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::manifest::service::serverless;
+use common::manifest::service::{POSTGRES, server};
 use common::rules::is_default;
 
 use crate::log_command::Feature;
@@ -23,6 +24,7 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         services,
         skips_comparison,
         backs_up,
+        standby,
         recipe,
     } = spec;
     // Parameters exist since the first protocol version.
@@ -55,11 +57,17 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         (!service.extensions.is_empty() || service.standby)
             .then_some(Feature::third("`extensions` and `standby` of services"))
     });
+    let is_copied = |service: &ServiceSpec| {
+        let server = server(service.plugin.as_str());
+        service.standby
+            && (service.is_directory() || server.is_some_and(|one| one.shared != POSTGRES))
+    };
     Feature::newest(
         type_needs.chain(service_needs).chain(version_needs).chain([
             keep_needs,
             log_needs,
             skips_comparison.then_some(Feature::fourth("`compare_releases`")),
+            (*standby || services.iter().any(is_copied)).then_some(Feature::FILE_STANDBY),
             (*backs_up || recipe.is_some())
                 .then_some(Feature::fourth("recipes and `backup_first`")),
             keep.iter()

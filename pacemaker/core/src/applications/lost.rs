@@ -236,6 +236,12 @@ impl State {
         if let Some(job) = owner.and_then(|owner| self.job_of_service(owner.id, &data.service)) {
             return format!("it is being restored; `pm job follow {job}` shows the progress");
         }
+        let files = self
+            .owner_of_data(data)
+            .and_then(|one| self.owner_of_files(one, &data.service).ok());
+        if let Some(advice) = files.and_then(|(owner, _)| self.takeover_advice(owner)) {
+            return format!("it was on node {node}, which was removed; {advice}");
+        }
         let StoredData {
             workspace,
             application,
@@ -245,10 +251,13 @@ impl State {
         } = data;
         let restore = format!("pm service restore {application} {service}");
         let workspace = workspace_flag(workspace);
-        let backup = fallback.as_ref().map_or_else(
-            || "there is no backup".to_owned(),
-            |copy| format!("`{restore}{workspace}` restores {}", copy.dated_name()),
-        );
+        let backup = match fallback {
+            None => "there is no backup".to_owned(),
+            Some(copy) if copy.is_stored() => {
+                format!("`{restore}{workspace}` restores {}", copy.dated_name())
+            }
+            Some(copy) => format!("its standby is {}, which cannot run it now", copy.location),
+        };
         let removed = self.removed_nodes.get(&node);
         let name = removed.map_or_else(String::new, |record| {
             format!(" ({})", record.node.description.name)
@@ -289,6 +298,13 @@ impl Transition<'_> {
         let Some((owner, _, _)) = self.state.lost_directory(known, service) else {
             return Ok(());
         };
+        // The standby would follow the older data.
+        if let Some(advice) = self.state.takeover_advice(owner) {
+            let typed = self.state.typed(application);
+            return Err(RejectionCode::Invalid.with(format!(
+                "{advice}; to give that copy up instead, run `pm service standby {typed} {service} --off` first"
+            )));
+        }
         let id = owner.id;
         self.state.check_new_node(known, service)?;
         let Some(removed_node) = owner.data_node.filter(|node| !self.state.is_node(*node)) else {
@@ -368,7 +384,7 @@ impl Transition<'_> {
     }
 
     /// Marks the application that uses a managed server as changed, so that its routes and jobs are updated.
-    fn touch_owner(&mut self, server: ApplicationId) {
+    pub(crate) fn touch_owner(&mut self, server: ApplicationId) {
         let server = self.state.applications.get(&server);
         let serves = server.and_then(|server| server.serves.as_ref());
         if let Some(owner) = serves.map(|serves| serves.application) {

@@ -24,7 +24,7 @@ impl Application {
     }
 
     /// The names of the application's directories.
-    pub(super) fn directory_names(&self) -> impl Iterator<Item = &ServiceName> {
+    pub(crate) fn directory_names(&self) -> impl Iterator<Item = &ServiceName> {
         let directories = self.services.iter().filter(|one| one.is_directory());
         directories.map(|one| &one.name)
     }

@@ -211,7 +211,11 @@ impl State {
                 },
                 server: server.map(|server| server.name.clone()),
                 upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),
-                standby: server.and_then(|server| self.standby_view(server)),
+                standby: self
+                    .owner_of_files(application, &service.name)
+                    .ok()
+                    .filter(|_| application.serves.is_none())
+                    .and_then(|(owner, _)| self.standby_view(owner)),
                 of: application.borrowed.get(&service.name).and_then(|origin| {
                     let other = self.applications.get(&origin.application)?;
                     (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())

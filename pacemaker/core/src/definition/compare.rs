@@ -195,6 +195,7 @@ impl Facts {
             prepare: _,
             skips_comparison: _,
             backs_up: _,
+            standby: _,
             recipe: _,
             release: _,
             instance_types,

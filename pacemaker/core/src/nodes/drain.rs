@@ -101,6 +101,7 @@ impl LogCommand for RemoveNode {
             change.state.check_only_copies(id)?;
         }
         change.remove_from_pairs(id);
+        change.remove_from_file_standbys(id);
         change.cancel_orders_on(id);
         change.mark_files_lost(id);
         for instance in change.instances_on(id) {

@@ -45,9 +45,16 @@ impl State {
     /// The node with the data of an application, which restricts it to that node, and how to change that.
     fn describe_files(&self, application: &Application, spec: &InstanceTypeSpec) -> Option<String> {
         let node = self.node_of_key(spec.placement.node.as_ref()?)?.node.id;
-        let advice = if self.is_silent(node) {
+        let advice = if let Some(takeover) = self.takeover_advice(application) {
+            format!("start that machine again, or {takeover}")
+        } else if self.is_silent(node) {
             format!(
                 "start that machine again, or if it is lost for good, `pm node remove {node}` shows the backups that can be restored elsewhere"
+            )
+        } else if self.is_being_emptied(node) && self.is_moving_data_from(node) {
+            let command = self.move_command(application)?;
+            format!(
+                "the drain moves it as {command} would, and `pm job list` shows whether that has failed"
             )
         } else {
             format!("{} moves it", self.move_command(application)?)

@@ -98,6 +98,10 @@ impl State {
             alerts.extend(self.failed_fetch(application));
             alerts.extend(self.failed_canary(application));
             alerts.extend(self.failing_archives(application));
+            let standby = self.file_standby_problem(application, now);
+            alerts.extend(standby.and_then(|(cause, summary, text)| {
+                self.alert(application.id, cause, summary, &text)
+            }));
             let expiry = self.describe_expiry(application);
             alerts.extend(
                 expiry.and_then(|text| {

@@ -30,7 +30,7 @@ use super::settings::Sealed;
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
-use crate::records::replication::Replication;
+use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
 use crate::records::services::{Rotation, ServiceReference};
@@ -129,6 +129,9 @@ pub struct Application {
     /// The standby of this managed server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Box<Replication>>,
+    /// The asynchronous standby of its directories.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub file_standby: Box<FileStandby>,
     /// The managed servers of its services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<ServiceName, ApplicationId>,
@@ -329,7 +332,7 @@ pub struct Version {
 
 impl Application {
     /// The orders of its services that are in progress.
-    pub(crate) fn orders(&self) -> impl Iterator<Item = &BackupOrder> {
+    pub fn orders(&self) -> impl Iterator<Item = &BackupOrder> {
         self.backups
             .values()
             .filter_map(|backups| backups.wanted.as_ref())
@@ -386,6 +389,7 @@ impl Application {
             upgrade: None,
             old_data: Vec::new(),
             replication: None,
+            file_standby: Box::default(),
             servers: BTreeMap::new(),
             backups: BTreeMap::new(),
             rotations: BTreeMap::new(),

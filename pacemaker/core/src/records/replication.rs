@@ -1,8 +1,9 @@
-//! The standby of a managed PostgreSQL.
+//! Standbys: that of a managed PostgreSQL, and the asynchronous one of files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::NodeId;
+use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The servers of a database besides its primary, which is on the `data_node` of the server's application.
@@ -46,5 +47,38 @@ impl Replication {
     /// The nodes that run a server besides the primary.
     pub fn members(&self) -> impl Iterator<Item = NodeId> {
         self.standby.into_iter().chain(self.retired.iter().copied())
+    }
+}
+
+/// The copy of an application's directories on another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileStandby {
+    /// True while it should have one.
+    pub is_wanted: bool,
+    /// The copy that receives the changes.
+    pub target: Option<NodeCopy>,
+    /// The last complete copy, and the time before which it has all writes. It is the target, unless that is new.
+    pub complete: Option<(NodeCopy, Timestamp)>,
+    /// Why the last round failed.
+    pub trouble: Option<String>,
+    /// Nodes that had the live files before a takeover, each with the number under which they will be rescued.
+    pub former: BTreeMap<NodeId, u64>,
+}
+
+/// A copy of an application's directories on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCopy {
+    /// The node.
+    pub node: NodeId,
+    /// The number of its directory, which no other copy ever has.
+    pub number: u64,
+}
+
+impl FileStandby {
+    /// The target and the complete copy, which may be the same.
+    pub fn copies(&self) -> impl Iterator<Item = NodeCopy> + use<> {
+        self.target
+            .into_iter()
+            .chain(self.complete.map(|(copy, _)| copy))
     }
 }

@@ -64,4 +64,10 @@ pub struct Move {
     /// True once they have arrived. The move ends when the application runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_arrived: bool,
+    /// The number of the standby's copy on the target, which the files start from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<u64>,
+    /// True if the source is down, and that copy is used as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_takeover: bool,
 }

@@ -96,7 +96,10 @@ impl LogCommand for OrderBackup {
         } = self;
         let state = &*change.state;
         let known = state.find_application(*application)?;
-        state.check_backed_up(known, service)?;
+        // The only backups of a managed server itself are the files from before a takeover.
+        if known.serves.is_none() || of.is_some() || !matches!(task, BackupTask::Restore(Some(_))) {
+            state.check_backed_up(known, service)?;
+        }
         state.check_not_moving(known, service)?;
         let mut order = BackupOrder::default();
         match *task {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::application::ServiceSpec;
-use common::id::{ApplicationId, ApplicationName, Generation, ServiceName, VersionNumber};
+use common::id::{ApplicationId, ApplicationName, Generation, NodeId, ServiceName, VersionNumber};
 use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
@@ -177,7 +177,6 @@ impl LogCommand for RecordCleanup {
 impl Transition<'_> {
     /// Drops a removed service. Its node deletes the directory when it learns of this.
     fn forget_service(&mut self, id: ApplicationId, service: &ServiceName) {
-        let index = self.index();
         let Some(application) = self.application(id) else {
             return;
         };
@@ -195,8 +194,19 @@ impl Transition<'_> {
             since: VersionNumber(0),
             retired: number,
         };
-        let node = application.data_node.and_then(|node| self.node(node));
-        if let Some((node, directory)) = node.zip(directory) {
+        let has_directories = application.directory_names().next().is_some();
+        if let Some((node, directory)) = application.data_node.zip(directory) {
+            self.delete_directory(node, id, directory);
+        }
+        if !has_directories {
+            self.want_file_standby(id, false);
+        }
+    }
+
+    /// Tells a node to delete a directory of an application.
+    pub(super) fn delete_directory(&mut self, node: NodeId, id: ApplicationId, directory: String) {
+        let index = self.index();
+        if let Some(node) = self.node(node) {
             node.deleted_directories.push((id, directory));
             let count = node.deleted_directories.len();
             let surplus = count.saturating_sub(DELETED_APPLICATIONS_MAX);

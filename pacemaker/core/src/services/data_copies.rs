@@ -74,7 +74,7 @@ impl State {
         let best = self
             .copies_of(application, service)
             .into_iter()
-            .next()
+            .find(DataCopy::is_stored)
             .filter(|_| is_lost);
         match best {
             Some(DataCopy {
@@ -108,7 +108,15 @@ impl State {
             .chain(standby.map(|node| (CopyKind::Standby, node)));
         // The empty place that waits for a restore is no copy.
         let all = all.filter(|_| self.lost_directory(application, service).is_none());
-        all.map(|(kind, node)| copy(kind, format!("on node {node}"), vec![node]))
+        let on_node = |kind, node| copy(kind, format!("on node {node}"), vec![node]);
+        let files = owner.file_standby.complete;
+        let files = files.filter(|(files, _)| !self.is_silent(files.node));
+        let files = files.map(|(files, at)| DataCopy {
+            at: Some(at),
+            ..on_node(CopyKind::Standby, files.node)
+        });
+        all.map(|(kind, node)| on_node(kind, node))
+            .chain(files)
             .collect()
     }
 

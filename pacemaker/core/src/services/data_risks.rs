@@ -37,13 +37,19 @@ impl State {
                 self.second_copy_advice(application, service, node)
             ));
         };
+        if fallback.kind == CopyKind::Standby {
+            return Some(format!(
+                "If node {node} is lost, so are the changes since {}: `pm service takeover {typed} {service}` continues with the standby.",
+                fallback.at?
+            ));
+        }
         let mut risk = format!(
             "If node {node} is lost, so are the changes since {}: `pm node remove {node}` and `pm service restore {typed} {service}` bring back the rest from {}.",
             fallback.at?,
             fallback.name()
         );
-        if self.has_archive(application.id, service) && !self.wants_standby(application.id, service)
-        {
+        let (owner, _) = self.owner_of_files(application, service).ok()?;
+        if self.standby_view(owner).is_none() {
             risk += &format!(" `pm service standby {typed} {service}` adds a standby.");
         }
         Some(risk)
@@ -80,7 +86,7 @@ impl State {
             let (stored, current): (Vec<_>, Vec<_>) = self
                 .copies_of(application, service)
                 .into_iter()
-                .partition(|copy| copy.at.is_some());
+                .partition(DataCopy::is_stored);
             let any_survives = |copies: &[DataCopy]| copies.iter().any(|copy| copy.survives(node));
             !stored.is_empty()
                 && !any_survives(&stored)

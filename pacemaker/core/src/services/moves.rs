@@ -21,7 +21,6 @@ use crate::applications::{check_busy, check_idle};
 use crate::instances::{Level, has_no_process, has_reached, keeps_failing};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::nodes::suits;
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder};
 use crate::records::instances::{Exposure, Instance};
@@ -85,34 +84,23 @@ impl LogCommand for MoveFiles {
             let reason = format!("`{name}` is being backed up, restored, moved or upgraded");
             return Err(RejectionCode::Busy.with(reason));
         }
-        let Some((from, version)) = owner.data_node.zip(owner.current_version()) else {
+        let Some(from) = owner.data_node.filter(|_| owner.current.is_some()) else {
             return refuse(format!(
                 "`{}` does not have files on any node yet",
                 owner.name
             ));
         };
-        let node = state.nodes.get(&self.node).ok_or_else(|| {
-            let reason = format!("there is no node {}", self.node);
-            RejectionCode::NodeNotFound.with(reason)
-        })?;
         let name = state.describe_node(self.node);
         if from == self.node {
             return refuse(format!("`{}` is already on {name}", self.service));
         }
-        check_responds(state, from)?;
-        let suits_all = version.spec.instance_types.iter().all(|spec| {
-            let mut spec = spec.clone();
-            spec.placement.node = None;
-            suits(&node.node.description, &spec)
-        });
-        if !node.takes_instances() || !suits_all {
-            let reason = format!(
-                "{name} cannot run `{}`: `pm node show {}` shows its state and what it has",
-                owner.name, self.node
-            );
-            return Err(RejectionCode::NotOffered.with(reason));
-        }
+        check_responds(state, owner, from)?;
+        check_target(state, owner, self.node)?;
         state.check_can_follow(application, owner)?;
+        let copy = owner
+            .file_standby
+            .copies()
+            .find(|copy| copy.node == self.node);
         let (has_standby, owner, service) =
             (owner.wanted_standby().is_some(), owner.id, service.clone());
         if has_standby {
@@ -125,6 +113,8 @@ impl LogCommand for MoveFiles {
                     from,
                     to: self.node,
                     has_arrived: false,
+                    standby: copy.map(|copy| copy.number),
+                    is_takeover: false,
                 },
             );
         }
@@ -138,15 +128,36 @@ impl LogCommand for MoveFiles {
 }
 
 /// Refuses to move files from a node that cannot send them.
-fn check_responds(state: &State, from: NodeId) -> Result<(), Rejection> {
+fn check_responds(state: &State, owner: &Application, from: NodeId) -> Result<(), Rejection> {
     if state.is_silent(from) {
-        let reason = format!(
-            "its machine does not respond: start {} again, or remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)",
-            state.describe_node(from)
-        );
+        let advice = state.takeover_advice(owner).unwrap_or_else(|| {
+            format!(
+                "remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)"
+            )
+        });
+        let node = state.describe_node(from);
+        let reason = format!("its machine does not respond: start {node} again, or {advice}");
         return Err(RejectionCode::NotOffered.with(reason));
     }
     Ok(())
+}
+
+/// Refuses a node that cannot get the files of an application.
+fn check_target(state: &State, owner: &Application, node: NodeId) -> Result<(), Rejection> {
+    let (name, application) = (state.describe_node(node), &owner.name);
+    if !state.is_node(node) {
+        Err(RejectionCode::NodeNotFound.with(format!("there is no node {node}")))
+    } else if !state.can_take_files(owner, node) {
+        Err(RejectionCode::NotOffered.with(format!(
+            "{name} cannot run `{application}`: `pm node show {node}` shows its state and what it has"
+        )))
+    } else if owner.file_standby.former.contains_key(&node) {
+        Err(RejectionCode::Busy.with(format!(
+            "{name} still has the data of `{application}` from before the takeover: wait until that is kept as a backup"
+        )))
+    } else {
+        Ok(())
+    }
 }
 
 impl State {
@@ -324,6 +335,7 @@ impl RecordBackup {
         if must_run && matches!(self.outcome, Ok(None)) {
             if change.state.protocol >= ProtocolVersion::FOURTH {
                 change.rebind_files(id, moves.to, |wanted| wanted.stage = None);
+                change.record_arrival(id, moves);
             }
             if let Some(application) = change.application(id) {
                 application.is_held = false;
@@ -340,7 +352,8 @@ impl RecordBackup {
         }
         // A running application may have changed the files.
         let stays = moves.has_arrived
-            && (change.state.arrival_progress(id) == MoveProgress::Running
+            && (moves.is_takeover
+                || change.state.arrival_progress(id) == MoveProgress::Running
                 || !change.state.nodes.contains_key(&moves.from));
         let revert_message = (moves.has_arrived && !stays).then(|| {
             format!(
@@ -353,7 +366,7 @@ impl RecordBackup {
                 wanted.restore = Some(Backup::new(now, content.clone(), location.clone()));
             }),
             Ok(None) => {}
-            Err(_) if stays => {}
+            Err(_) if stays || moves.is_takeover => {}
             Err(_) => change.rebind_files(id, moves.from, |_| {}),
         }
         let is_packed = matches!(self.outcome, Ok(Some(_)));
@@ -382,7 +395,7 @@ impl RecordBackup {
 }
 
 impl Transition<'_> {
-    fn order_move(&mut self, id: ApplicationId, service: &ServiceName, moves: Move) {
+    pub(super) fn order_move(&mut self, id: ApplicationId, service: &ServiceName, moves: Move) {
         let (by, has_one_pass) = (
             self.by.clone(),
             self.state.protocol < ProtocolVersion::FOURTH,
@@ -417,7 +430,15 @@ impl Transition<'_> {
             // A pending backup must not be replaced by this order.
             .filter(|wanted| wanted.moves.is_some())
             .for_each(update);
-        let versions = application.versions.values();
+        self.unassign_except(id, to);
+    }
+
+    /// Removes the instances of an application from all nodes but one.
+    pub(super) fn unassign_except(&mut self, id: ApplicationId, to: NodeId) {
+        let application = self.state.applications.get(&id);
+        let versions = application
+            .into_iter()
+            .flat_map(|one| one.versions.values());
         let all: Vec<_> = versions
             .flat_map(|version| version.instances.iter().copied())
             .collect();

@@ -20,6 +20,7 @@ impl State {
         if let Some(moves) = due.order.moves {
             let silent = [moves.from, moves.to]
                 .into_iter()
+                .skip(moves.is_takeover.into())
                 .find(|node| !moves.has_arrived && self.is_silent(*node))?;
             return Some(format!("{} does not respond", self.describe_node(silent)));
         }
@@ -46,10 +47,13 @@ impl State {
             self.is_node(*node) && self.is_silent(*node) && owner.replication.is_none()
         })?;
         let (application, service) = self.owning_service(application, service)?;
+        let advice = self.takeover_advice(owner).unwrap_or_else(|| {
+            let typed = self.typed(application.id);
+            format!("run `pm node remove {node}` and then `pm service restore {typed} {service}`")
+        });
         Some(format!(
-            "the data of `{service}` is on {}, which does not respond: start that machine, or if it is lost for good, run `pm node remove {node}` and then `pm service restore {} {service}`",
+            "the data of `{service}` is on {}, which does not respond: start that machine, or if it is lost for good, {advice}",
             self.describe_node(node),
-            self.typed(application.id)
         ))
     }
 
@@ -80,6 +84,10 @@ impl State {
         match (due.order.moves, due.order.stage, &due.order.restore) {
             _ if self.waits_for_set(&due) => "waiting for other services of the set".to_owned(),
             (Some(moves), ..) if moves.has_arrived => starting(),
+            (Some(moves), ..) if moves.is_takeover => format!(
+                "waiting for all routers and peers to drop the old instances, and then putting the copy on node {} in place",
+                moves.to
+            ),
             (_, Some(OrderStage::Holding), _) if !self.is_stopped(due.application) => {
                 format!("waiting for the processes that use `{service}` to stop")
             }

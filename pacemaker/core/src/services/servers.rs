@@ -410,6 +410,7 @@ impl Application {
 fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError> {
     Ok(VersionSpec {
         skips_comparison: false,
+        standby: false,
         backs_up: false,
         recipe: None,
         application: name,

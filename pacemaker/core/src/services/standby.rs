@@ -14,6 +14,7 @@ mod decision;
 mod explain;
 
 use common::api::services::{EndedOrder, OrderView};
+use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::instance::InstanceGoal;
@@ -102,16 +103,22 @@ impl LogCommand for SetStandby {
         let owner = state.find_application(self.application)?;
         owner.check_not_managed()?;
         check_service(owner, service)?;
-        let server = state
-            .server_of(owner.id, service)
-            .filter(|_| state.has_archive(owner.id, service));
-        let Some(server) = server else {
+        if state.owner_of_files(owner, service).is_err() {
             let reason = format!(
-                "`{service}` cannot have a standby, because it is not a PostgreSQL that the cluster runs"
+                "`{service}` cannot have a standby, because its data is not on a machine of the cluster"
             );
             return Err(RejectionCode::Invalid.with(reason));
-        };
-        change.want_standby(server.id, self.is_wanted);
+        }
+        if !state.has_archive(owner.id, service) {
+            if state.protocol < ProtocolVersion::FOURTH {
+                let reason = format!(
+                    "`{service}` cannot have a standby until all pacemakers are upgraded, because it is not a PostgreSQL"
+                );
+                return Err(RejectionCode::Invalid.with(reason));
+            }
+            state.check_not_moving(owner, service)?;
+        }
+        change.want_standby_of(owner.id, &self.service, self.is_wanted);
         Ok(Outcome::Done)
     }
 }
@@ -228,6 +235,17 @@ impl Application {
     }
 }
 
+/// True if a manifest asks for the standby of a service. All directories of an application share one.
+fn has_standby_key(spec: &VersionSpec, service: &ServiceSpec) -> bool {
+    spec.services.iter().any(|one| {
+        if service.is_directory() {
+            one.is_directory() && (one.standby || spec.standby)
+        } else {
+            one.name == service.name && one.standby
+        }
+    })
+}
+
 impl Transition<'_> {
     /// Adds or removes the standbys whose key differs from the last manifest that got this far, so that deployments do
     /// not undo `pm service standby`. Returns the credentials with the mark that makes processes follow a failover.
@@ -238,28 +256,24 @@ impl Transition<'_> {
     ) -> ServiceCredentials {
         let id = target.application;
         let owner = self.state.applications.get(&id);
-        let services = |version: Option<&Version>| {
-            version
-                .map(|one| one.spec.services.clone())
-                .unwrap_or_default()
-        };
         let versions = owner.into_iter().flat_map(|owner| owner.versions.values());
-        let before = services(
-            versions
-                .rev()
-                .find(|one| one.number != target.version && one.credentials.is_some()),
-        );
-        for service in services(owner.and_then(|owner| owner.versions.get(&target.version))) {
+        let before = versions
+            .rev()
+            .find(|one| one.number != target.version && one.credentials.is_some());
+        let before = before.map(|one| one.spec.clone());
+        let Some(next) = owner.and_then(|owner| owner.versions.get(&target.version)) else {
+            return all;
+        };
+        let next = next.spec.clone();
+        for service in &next.services {
             let name = &service.name;
-            let server = self
-                .state
-                .server_of(id, name)
-                .filter(|_| self.state.has_archive(id, name));
-            let Some(server) = server.map(|server| server.id) else {
-                continue;
-            };
-            if service.standby != before.iter().any(|one| one.name == *name && one.standby) {
-                self.want_standby(server, service.standby);
+            let is_wanted = has_standby_key(&next, service);
+            if is_wanted
+                != before
+                    .as_ref()
+                    .is_some_and(|spec| has_standby_key(spec, service))
+            {
+                self.want_standby_of(id, name, is_wanted);
             }
             if self.state.wants_standby(id, name)
                 && let Some(credentials) = all.get_mut(name.as_str())
@@ -270,6 +284,21 @@ impl Transition<'_> {
             }
         }
         all
+    }
+
+    /// Adds or removes the kind of standby that a service can have, if any.
+    fn want_standby_of(&mut self, id: ApplicationId, service: &ServiceName, is_wanted: bool) {
+        let state = &*self.state;
+        let application = state.applications.get(&id);
+        let Some((owner, _)) = application.and_then(|one| state.owner_of_files(one, service).ok())
+        else {
+            return;
+        };
+        if state.has_archive(id, service) {
+            self.want_standby(owner.id, is_wanted);
+        } else if state.protocol >= ProtocolVersion::FOURTH && owner.outgoing_move().is_none() {
+            self.want_file_standby(owner.id, is_wanted);
+        }
     }
 
     fn want_standby(&mut self, id: ApplicationId, is_wanted: bool) {
@@ -457,7 +486,8 @@ impl State {
         let owner = self
             .applications
             .get(&application)
-            .filter(|one| one.job.is_some() && self.protocol >= ProtocolVersion::FOURTH);
+            .filter(|one| one.job.is_some() && self.protocol >= ProtocolVersion::FOURTH)
+            .filter(|_| self.has_archive(application, service));
         let mut versions = owner
             .into_iter()
             .flat_map(|one| one.versions.values().rev());

@@ -134,7 +134,12 @@ impl Application {
 }
 
 impl Transition<'_> {
-    fn set_stage(&mut self, id: ApplicationId, service: &ServiceName, stage: OrderStage) {
+    pub(super) fn set_stage(
+        &mut self,
+        id: ApplicationId,
+        service: &ServiceName,
+        stage: OrderStage,
+    ) {
         if let Some(order) = self
             .backups(id, service)
             .and_then(|one| one.wanted.as_mut())

@@ -96,6 +96,7 @@ pub(crate) fn version_spec(
 ) -> VersionSpec {
     VersionSpec {
         skips_comparison: false,
+        standby: false,
         backs_up: false,
         recipe: None,
         application: ApplicationName::parse(application).unwrap(),

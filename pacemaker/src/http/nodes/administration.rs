@@ -62,6 +62,7 @@ async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
         isolation,
         instances: instances as u64,
         data,
+        is_moving_data: api.read(|state| state.is_moving_data_from(id)),
         certificate_expires: certificate_expires(&api, id),
     })
 }

@@ -19,9 +19,6 @@ use super::{Attempt, BackupRunner};
 use crate::nodes::task::{ClientRequest, LOST, RunningTask, TaskEvent, append_tail};
 use crate::services::Content;
 
-/// The only task that runs on the target of a move before that has the files.
-pub(super) const RECEIVE: &str = "receive";
-
 impl BackupRunner {
     /// Starts a task of the client.
     pub(super) async fn client(
@@ -36,10 +33,10 @@ impl BackupRunner {
             Some(server) => (server, VOLUMES),
             None => (due.application, due.service.as_str()),
         };
-        let purpose = match due.order.moves {
-            Some(moves) if task == [RECEIVE] => ClientPurpose::FilesOn(moves.to),
-            _ if server.is_some() || self.context.read(is_directory) => ClientPurpose::Files,
-            _ => ClientPurpose::Database,
+        let purpose = if server.is_some() || self.context.read(is_directory) {
+            ClientPurpose::Files
+        } else {
+            ClientPurpose::Database
         };
         let (task, flags) = task.split_at(1);
         let args = [&["service", "client"], task, &[service], flags].concat();
@@ -138,12 +135,7 @@ pub(super) fn output(task: RunningTask, on_end: impl FnOnce(&str) + Send + 'stat
                     }
                     TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
                     TaskEvent::End(end) => {
-                        on_end(
-                            String::from_utf8_lossy(&errors)
-                                .lines()
-                                .next_back()
-                                .unwrap_or_default(),
-                        );
+                        on_end(&last_line(&errors));
                         return result(&end, &errors).map(|()| None);
                     }
                 }
@@ -151,6 +143,12 @@ pub(super) fn output(task: RunningTask, on_end: impl FnOnce(&str) + Send + 'stat
         },
     );
     bytes.boxed()
+}
+
+/// The last line that a client wrote to standard error, which has its report.
+pub(super) fn last_line(errors: &[u8]) -> String {
+    let text = String::from_utf8_lossy(errors);
+    text.lines().next_back().unwrap_or_default().to_owned()
 }
 
 /// Whether a client succeeded; otherwise, the error in its own words.

@@ -1,26 +1,28 @@
-//! Moves: the files stream from one heart through the leader to another, and then the application starts there.
+//! Moves and takeovers: the files stream to another heart or come from its standby, and then the application starts there.
 
 use std::io;
 use std::time::Duration;
 
-use common::id::ApplicationId;
+use common::assignment::TEMPORARY_COPY;
+use common::id::{ApplicationId, NodeId};
 use common::protocol::ProtocolVersion;
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::records::services::Move;
 use pacemaker_core::services::{DueBackup, MoveProgress};
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::client::{InputFailure, RECEIVE, output, result};
+use super::client::output;
+use super::file_stream::FileStream;
 use super::{Attempt, BackupRunner, StoredObject};
-use crate::nodes::task::{TaskEvent, append_tail};
 use crate::services;
 
 /// How long a running server may take to answer: one that has much to read opens its port before it is ready.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The time between two attempts to reach the server.
+/// How long the release may take that gives an application the new address of a server. It needs no build.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time between two attempts to reach the server, or two looks at the reports of nodes.
 const DELAY: Duration = Duration::from_millis(500);
 
 impl BackupRunner {
@@ -32,10 +34,17 @@ impl BackupRunner {
     ) -> io::Result<Option<StoredObject>> {
         let due = attempt.0;
         if moves.has_arrived {
-            return self.await_arrival(due.application).await.map(|()| None);
+            self.await_arrival(due.application).await?;
+            if moves.is_takeover {
+                self.await_users(due.application).await?;
+            }
+            return Ok(None);
+        }
+        if moves.is_takeover {
+            return self.take_over(due, moves).await.map(|()| None);
         }
         if due.order.restore.is_none() && self.can_stream(moves).await? {
-            return self.stream_files(due).await.map(|()| None);
+            return self.stream_move(due, moves).await.map(|()| None);
         }
         // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
         self.switch(due).await?;
@@ -64,49 +73,94 @@ impl BackupRunner {
         Ok(self.has_protocol(ProtocolVersion::FOURTH) && is_new(moves.from)? && is_new(moves.to)?)
     }
 
-    /// The receiver's first output says that it has caught up. The end of the sender's input starts the last pass.
-    async fn stream_files(&self, due: &DueBackup) -> io::Result<()> {
+    /// Copies the files while the application runs, stops it, and copies the rest.
+    async fn stream_move(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
         // An earlier attempt may have stopped the application.
         self.propose(Command::RecordLoaded(RecordLoaded {
             is_undone: true,
             ..RecordLoaded::of(due)
         }))
         .await?;
-        let (last_pass, has_stopped) = oneshot::channel::<()>();
-        let input = stream::once(has_stopped)
-            .filter_map(async |sent| Some(Err(io::Error::other(sent.err()?))));
-        let sender = self
-            .client((due, &mut Vec::new()), &["send"], input)
+        let tasks: [&[&str]; 2] = [&["send"], &["receive"]];
+        self.stream_files(ends_of(due, moves), tasks, Some(self.switch(due)))
             .await?;
-        let source = InputFailure::default();
-        let files = source.watch(output(sender, |_| ()));
-        let mut receiver = self
-            .client((due, &mut Vec::new()), &[RECEIVE], files)
-            .await?;
-        let (mut last_pass, mut errors) = (Some(last_pass), Vec::new());
+        Ok(())
+    }
+
+    /// Puts the copy of a standby in place, once nothing that the leader reaches uses the old instances.
+    async fn take_over(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
+        let index = self.context.read(State::applied);
         loop {
-            match receiver.next().await {
-                TaskEvent::Output(_) => {
-                    if let Some(last_pass) = last_pass.take() {
-                        self.switch(due).await?;
-                        // If the sender is gone, its output ends with the reason.
-                        last_pass.send(()).unwrap_or_default();
-                    }
-                }
-                TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
-                TaskEvent::End(end) => return source.explain("the files", result(&end, &errors)),
+            let reports = self
+                .leader
+                .local_reports()
+                .await
+                .map_err(io::Error::other)?;
+            if self
+                .context
+                .read(|state| state.has_reached_all_nodes(index, &reports))
+            {
+                return self.run_on_target(ends_of(due, moves), "take-over").await;
             }
+            tokio::time::sleep_until(Instant::now() + DELAY).await;
         }
+    }
+
+    /// Waits until the applications that use a server have its new address.
+    async fn await_users(&self, server: ApplicationId) -> io::Result<()> {
+        let has_followed = |state: &State| (!state.is_old_address_in_use(server)).then_some(());
+        let followed = self.context.replica.wait_for(has_followed);
+        tokio::time::timeout(RELEASE_TIMEOUT, followed).await.map_err(|_| {
+            io::Error::other("the standby has taken over, but an application still has the old address: `pm job list` shows why its release has not succeeded")
+        })
     }
 
     /// Deletes the incomplete copy on the target of a move that has ended. A receiver without input does that, and fails.
     pub(super) async fn abandon_move(&self, due: &DueBackup) {
-        if due.order.moves.is_some_and(|moves| !moves.has_arrived) {
-            let outcome = self
-                .run_task((due, &mut Vec::new()), &[RECEIVE], stream::empty().boxed())
-                .await;
+        if let Some(moves) = due
+            .order
+            .moves
+            .filter(|moves| !moves.has_arrived && moves.standby.is_none())
+        {
+            let outcome = self.run_on_target(ends_of(due, moves), "receive").await;
             tracing::debug!(application = %due.application, ?outcome, "gave up a move");
         }
+    }
+
+    /// The best node for the files of an application that is not among `tried`, and whose programs can read them.
+    pub(super) async fn node_for_files(
+        &self,
+        id: ApplicationId,
+        tried: &[NodeId],
+    ) -> Option<NodeId> {
+        let reports = self.leader.local_reports().await.ok()?;
+        let served = self
+            .context
+            .read(|state| state.applications().get(&id)?.serves.clone());
+        // A server that is not running cannot tell its version.
+        let version = match &served {
+            Some(one) => services::version(one.application, &one.service, &self.context)
+                .await
+                .ok(),
+            None => None,
+        };
+        self.context.read(|state| {
+            state.nodes_for_files(id).into_iter().find(|node| {
+                let heart = reports.hearts.get(node);
+                let can_read =
+                    served
+                        .as_ref()
+                        .zip(version.as_ref())
+                        .is_none_or(|(one, version)| {
+                            state
+                                .check_version(one.application, &one.service, *node, version)
+                                .is_ok()
+                        });
+                can_read
+                    && !tried.contains(node)
+                    && heart.is_some_and(|heart| heart.report.protocol >= ProtocolVersion::FOURTH)
+            })
+        })
     }
 
     /// Waits until an application runs where its files were moved. An error says why it does not.
@@ -134,5 +188,14 @@ impl BackupRunner {
             tokio::time::sleep_until(Instant::now() + DELAY).await;
         }
         Ok(())
+    }
+}
+
+fn ends_of(due: &DueBackup, moves: Move) -> FileStream {
+    FileStream {
+        application: due.application,
+        from: moves.from,
+        to: moves.to,
+        copy: moves.standby.unwrap_or(TEMPORARY_COPY),
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct BackupPermits {
     pub(super) backups: Semaphore,
     /// Also for moves. Users wait for these, so they do not queue behind backups.
     pub(super) restores: Semaphore,
+    /// For the rounds of standbys, most of which find little to copy.
+    pub(super) rounds: Semaphore,
 }
 
 impl Default for BackupPermits {
@@ -37,6 +39,7 @@ impl Default for BackupPermits {
         Self {
             backups: Semaphore::new(2),
             restores: Semaphore::new(4),
+            rounds: Semaphore::new(8),
         }
     }
 }

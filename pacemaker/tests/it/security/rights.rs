@@ -145,6 +145,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", services::IMPORT.path, User(Developer)),
     ("post", services::MOVE.path, User(Operator)),
     ("put", standby::SET.path, User(Developer)),
+    ("post", standby::TAKE_OVER.path, User(Operator)),
     ("get", standby::ACTIVITY.path, User(Developer)),
     ("post", upgrades::UPGRADE.path, User(Operator)),
     ("delete", upgrades::DELETE_OLD_DATA.path, User(Operator)),

@@ -1,45 +1,75 @@
 //! Builds a copy: first the bytes of its files, and at the end their names and attributes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
+use common::assignment::DISK_RESERVE_BYTES;
 use rustix::fs::{
-    AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags, lsetxattr, mknodat, utimensat,
+    AtFlags, CWD, FallocateFlags, FileType, Mode, Timespec, Timestamps, XattrFlags, fallocate,
+    lsetxattr, mknodat, utimensat,
 };
 
 use super::{Block, Entry};
-use crate::directory::archive::check_space;
 
-/// An incomplete copy.
+/// The permissions of a file until it has a name.
+const WRITABLE: u32 = 0o600;
+
+/// The files of a copy, by number.
 pub(super) struct Assembly {
-    target: PathBuf,
-    /// The directory next to it that has the files by number.
     numbered: PathBuf,
 }
 
 impl Assembly {
-    /// Begins a copy in a directory that does not exist yet.
-    pub(super) fn new(target: &Path) -> io::Result<Self> {
-        let numbered = target.with_extension("numbered");
-        fs::create_dir(&numbered)?;
-        fs::create_dir(target)?;
-        Ok(Self {
-            target: target.to_owned(),
-            numbered,
-        })
+    pub(super) fn new(numbered: PathBuf) -> io::Result<Self> {
+        fs::create_dir_all(&numbered).map(|()| Self { numbered })
+    }
+
+    /// Fails before the disk is full.
+    pub(super) fn write_if_room(&self, block: Block, bytes: &[u8]) -> io::Result<()> {
+        check_room(&self.numbered, 0)?;
+        self.write(block, bytes)
     }
 
     pub(super) fn write(&self, block: Block, bytes: &[u8]) -> io::Result<()> {
         let file = self.open(block.file)?;
-        check_space(&file).map_err(|error| io::Error::other(error.reason))?;
+        let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        // Not every file system has holes.
+        if bytes.iter().all(|byte| *byte == 0)
+            && fallocate(&file, hole, block.offset, bytes.len() as u64).is_ok()
+        {
+            return Ok(());
+        }
         file.write_all_at(bytes, block.offset)
     }
 
-    /// Completes the copy with the entries of the last pass.
-    pub(super) fn finish(self, entries: &[Entry]) -> io::Result<()> {
+    /// Gives the files among these entries their sizes.
+    pub(super) fn set_sizes<'a>(
+        &self,
+        entries: impl IntoIterator<Item = &'a Entry>,
+    ) -> io::Result<()> {
+        let mut files = entries.into_iter().filter(|entry| entry.is_file());
+        files.try_for_each(|entry| self.open(entry.file)?.set_len(entry.size))
+    }
+
+    /// Deletes the files that have no entry.
+    pub(super) fn retain(&self, entries: &[Entry]) -> io::Result<()> {
+        let files = entries.iter().filter(|entry| entry.is_file());
+        let wanted: HashSet<PathBuf> = files.map(|entry| self.path(entry.file)).collect();
+        for file in fs::read_dir(&self.numbered)? {
+            let path = file?.path();
+            if !wanted.contains(&path) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills an empty directory with the entries, of which each directory precedes its content. The files get links,
+    /// so that the copy stays complete if this is interrupted.
+    pub(super) fn link(&self, target: &Path, entries: &[Entry]) -> io::Result<()> {
         let mut named: HashMap<usize, PathBuf> = HashMap::new();
         let mut created = Vec::new();
         for entry in entries {
@@ -50,7 +80,7 @@ impl Assembly {
             {
                 return Err(io::Error::other("a file is outside its directory"));
             }
-            let path = self.target.join(name);
+            let path = target.join(name);
             if let Some(first) = named.get(&entry.file) {
                 fs::hard_link(first, path)?;
                 continue;
@@ -63,7 +93,11 @@ impl Assembly {
         for (entry, path) in created.iter().rev() {
             set_attributes(entry, path)?;
         }
-        fs::remove_dir_all(self.numbered)
+        Ok(())
+    }
+
+    pub(super) fn remove(&self) -> io::Result<()> {
+        host::remove_if_present(&self.numbered)
     }
 
     fn create(&self, entry: &Entry, path: &Path) -> io::Result<()> {
@@ -71,21 +105,41 @@ impl Assembly {
             (_, Some(target)) => symlink(target, path),
             (FileType::Directory, None) => fs::create_dir_all(path),
             (FileType::RegularFile, None) => {
-                self.open(entry.file)?.set_len(entry.size)?;
-                fs::rename(self.numbered.join(entry.file.to_string()), path)
+                if !entry.attributes.is_empty() {
+                    self.open(entry.file)?;
+                }
+                fs::hard_link(self.path(entry.file), path)
             }
             (kind, None) => Ok(mknodat(CWD, path, kind, Mode::RWXU, 0)?),
         }
     }
 
-    fn open(&self, file: usize) -> io::Result<File> {
-        let path = self.numbered.join(file.to_string());
-        File::options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)
+    fn path(&self, file: usize) -> PathBuf {
+        self.numbered.join(file.to_string())
     }
+
+    /// Opens a file, and makes it writable: an interrupted `link` may have given it its final mode.
+    fn open(&self, file: usize) -> io::Result<File> {
+        let (path, mut options) = (self.path(file), File::options());
+        options.write(true).create(true).truncate(false);
+        match options.open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                fs::set_permissions(&path, Permissions::from_mode(WRITABLE))?;
+                options.open(&path)
+            }
+            opened => opened,
+        }
+    }
+}
+
+/// Fails unless the disk of a directory can take this many bytes, and still has its reserve.
+pub(super) fn check_room(directory: &Path, bytes: u64) -> io::Result<()> {
+    let free = host::free_bytes(directory).unwrap_or(u64::MAX);
+    if free.saturating_sub(bytes) > DISK_RESERVE_BYTES {
+        return Ok(());
+    }
+    let reason = "the disk of the machine that receives them is too full";
+    Err(io::Error::new(io::ErrorKind::StorageFull, reason))
 }
 
 fn set_attributes(entry: &Entry, path: &Path) -> io::Result<()> {

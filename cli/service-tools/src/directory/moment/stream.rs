@@ -1,95 +1,229 @@
-//! The passes of a move, as lines of JSON from one machine to another. The bytes of a block follow its line.
+//! Sends the changes since the copy that another machine has, as MessagePack. The bytes of a block follow its message.
 //!
-//! The receiver prints a line when it has the first passes on its disk. The leader then stops the application, and
-//! ends the sender's input, which starts the last pass.
+//! The receiver first prints which copy it has, and the leader passes that line to the sender. If the sender has no
+//! index of that copy, it sends everything.
+//!
+//! In a move, the receiver prints another line when it has the first passes on its disk. The leader then stops the
+//! application, and ends the sender's input, which starts the last pass.
 
-use std::io::{self, BufRead, Read, Write};
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
+use common::freeze::{FREEZE_LIMIT, SOCKET_VARIABLE};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::assembly::Assembly;
-use super::tracker::Tracker;
-use super::{BLOCK_BYTES, Block, Entry, Freeze};
+use super::tracker::{Index, Tracker};
+use super::{Block, Entry, Freeze, freeze_too_short, frozen_pass};
 use crate::directory::archive::Part;
-use crate::directory::kept::sync;
+
+/// The most bytes that wait in memory during a freeze, so that it does not depend on the network.
+const FROZEN_BUFFER_BYTES: usize = 64 << 20;
+
+/// Identifies a copy.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct CopyHead {
+    pub(super) id: u64,
+    /// Its files have lower numbers.
+    pub(super) next: usize,
+}
 
 #[derive(Serialize, Deserialize)]
-enum Message {
+pub(super) enum Message {
+    /// The sender does not know the copy, so none of its names count.
+    Reset,
     /// Changed bytes, and their length.
     Block(Block, u64),
     CaughtUp,
+    /// A new or changed name.
     Entry(Entry),
-    End,
+    Removed(OsString),
+    /// The copy is complete.
+    End(CopyHead),
+    /// The copy is still current.
+    Unchanged,
 }
 
-pub(in crate::directory) fn send(
+/// The state of a sender.
+struct Sender<W> {
+    /// The ID of the receiver's copy, and its names. None if this machine has no index of it.
+    base: Option<(u64, Vec<Entry>)>,
+    tracker: Tracker,
+    output: W,
+}
+
+/// Sends the files for a move. `indexes` is the directory with the indexes of a standby on the receiving machine.
+pub(in crate::directory) fn send_move(
     parts: Vec<Part>,
-    mut input: impl Read,
-    mut output: impl Write,
+    indexes: &Path,
+    mut input: impl BufRead,
+    output: impl Write,
 ) -> io::Result<()> {
-    let mut tracker = Tracker::new(parts);
-    tracker.catch_up(&mut |block, bytes| write_block(&mut output, block, bytes))?;
-    write(&mut output, &Message::CaughtUp)?;
-    output.flush()?;
+    let mut sender = Sender::new(parts, indexes, &mut input, output)?;
+    sender.catch_up()?;
+    write(&mut sender.output, &Message::CaughtUp)?;
+    sender.output.flush()?;
     io::copy(&mut input, &mut io::sink())?;
     // The instances have stopped, so this only concerns one-off commands. A move does not fail because of them.
     let freeze = Freeze::begin();
-    let entries = tracker.pass(&mut |block, bytes| write_block(&mut output, block, bytes))?;
+    let output = &mut sender.output;
+    let mut write_last = |block, bytes: &[u8]| write_block(output, block, bytes);
+    sender.tracker.pass(&mut write_last)?;
     drop(freeze);
-    for message in entries
-        .into_iter()
-        .map(Message::Entry)
-        .chain([Message::End])
-    {
-        write(&mut output, &message)?;
-    }
-    output.flush()
+    sender.send_names()?;
+    let next = sender.tracker.into_index().next;
+    write(
+        &mut sender.output,
+        &Message::End(CopyHead { id: new_id(), next }),
+    )?;
+    sender.output.flush()
 }
 
-/// Creates `target`. Fails if the input is incomplete.
-pub(in crate::directory) fn receive(
-    target: &Path,
+/// Sends the changes up to one moment, and returns for how long the application was frozen.
+pub(in crate::directory) fn send_round(
+    parts: Vec<Part>,
+    indexes: &Path,
     mut input: impl BufRead,
-    mut output: impl Write,
-) -> io::Result<()> {
-    let assembly = Assembly::new(target)?;
-    let (mut entries, mut bytes) = (Vec::new(), Vec::new());
-    loop {
-        bytes.clear();
-        if input.read_until(b'\n', &mut bytes)? == 0 {
-            return Err(io::Error::other("the other machine stopped sending"));
+    output: impl Write,
+) -> io::Result<Duration> {
+    let mut sender = Sender::new(parts, indexes, &mut input, output)?;
+    let frozen = match sender.catch_up()? {
+        None => Duration::ZERO,
+        Some(last_pass) => sender.freeze(last_pass)?,
+    };
+    let has_changed = sender.send_names()? || sender.tracker.has_written();
+    let (base, has_read) = (sender.base.map(|(id, _)| id), sender.tracker.has_read());
+    let index = sender.tracker.into_index();
+    let id = base.filter(|_| !has_changed).unwrap_or_else(new_id);
+    let end = if base == Some(id) {
+        Message::Unchanged
+    } else {
+        let next = index.next;
+        Message::End(CopyHead { id, next })
+    };
+    if has_read || has_changed {
+        save(&index, indexes, id, base).map_err(|error| {
+            io::Error::other(format!("their machine could not save their index: {error}"))
+        })?;
+    }
+    write(&mut sender.output, &end)?;
+    sender.output.flush().map(|()| frozen)
+}
+
+impl<W: Write> Sender<W> {
+    fn new(
+        parts: Vec<Part>,
+        indexes: &Path,
+        input: &mut impl BufRead,
+        mut output: W,
+    ) -> io::Result<Self> {
+        let mut line = String::new();
+        input.read_line(&mut line)?;
+        let head: CopyHead = serde_json::from_str(&line)?;
+        // An index that is missing, or that a power cut has truncated, only costs a complete copy.
+        let saved = File::open(indexes.join(head.id.to_string()));
+        let index = saved
+            .and_then(|file| read::<Index>(&mut BufReader::new(file)))
+            .ok();
+        let is_known = index.is_some();
+        if !is_known {
+            write(&mut output, &Message::Reset)?;
         }
-        match serde_json::from_slice(&bytes)? {
-            Message::Block(block, length) => {
-                bytes.clear();
-                input
-                    .by_ref()
-                    .take(length.min(BLOCK_BYTES))
-                    .read_to_end(&mut bytes)?;
-                assembly.write(block, &bytes)?;
-            }
-            Message::CaughtUp => {
-                sync(target)?;
-                write(&mut output, &Message::CaughtUp)?;
-                output.flush()?;
-            }
-            Message::Entry(entry) => entries.push(entry),
-            // The input only ends if the sender has also flushed its own disk.
-            Message::End => {
-                return input
-                    .read_to_end(&mut bytes)
-                    .and_then(|_| assembly.finish(&entries));
+        let mut index = index.unwrap_or_default();
+        index.next = head.next;
+        let tracker = Tracker::new(parts, index);
+        Ok(Self {
+            base: is_known.then(|| (head.id, tracker.entries().to_vec())),
+            tracker,
+            output,
+        })
+    }
+
+    fn catch_up(&mut self) -> io::Result<Option<Duration>> {
+        self.tracker
+            .catch_up(&mut |block, bytes| write_block(&mut self.output, block, bytes))
+    }
+
+    /// Makes the last pass of a round, unless the one before shows that it would only pause the application in vain.
+    fn freeze(&mut self, last_pass: Duration) -> io::Result<Duration> {
+        if std::env::var_os(SOCKET_VARIABLE).is_none() {
+            let reason = "they keep changing, and only a node with sandboxes can freeze them";
+            return Err(io::Error::other(reason));
+        }
+        if last_pass > FREEZE_LIMIT {
+            return Err(freeze_too_short());
+        }
+        let mut buffer = BufWriter::with_capacity(FROZEN_BUFFER_BYTES, &mut self.output);
+        let frozen = frozen_pass(&mut self.tracker, &mut |block, bytes| {
+            write_block(&mut buffer, block, bytes)
+        })?;
+        buffer.flush()?;
+        frozen.ok_or_else(freeze_too_short)
+    }
+
+    /// Sends the names that differ from the receiver's. Returns true if there are any.
+    fn send_names(&mut self) -> io::Result<bool> {
+        let base = self.base.iter().flat_map(|(_, entries)| entries);
+        let mut old: HashMap<&OsString, &Entry> = base.map(|one| (&one.path, one)).collect();
+        let mut has_changed = false;
+        for entry in self.tracker.entries() {
+            if old.remove(&entry.path) != Some(entry) {
+                has_changed = true;
+                write(&mut self.output, &Message::Entry(entry.clone()))?;
             }
         }
+        for path in old.keys() {
+            write(&mut self.output, &Message::Removed((*path).clone()))?;
+        }
+        Ok(has_changed || !old.is_empty())
     }
 }
 
-fn write_block(output: &mut impl Write, block: Block, bytes: &[u8]) -> io::Result<()> {
+/// Saves the index of a copy. That of the receiver's present copy stays, because the new one may never arrive.
+fn save(index: &Index, indexes: &Path, id: u64, base: Option<u64>) -> io::Result<()> {
+    fs::create_dir_all(indexes)?;
+    for file in fs::read_dir(indexes)? {
+        let file = file?;
+        if base.is_none_or(|base| file.file_name() != *base.to_string()) {
+            host::remove_if_present(&file.path())?;
+        }
+    }
+    replace_file(&indexes.join(id.to_string()), |file| write(file, index))
+}
+
+/// Writes a file that is complete or unchanged, also after a power cut.
+pub(super) fn replace_file(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    let partial = path.with_extension("new");
+    let mut file = File::create(&partial)?;
+    fill(&mut file)?;
+    file.sync_all()?;
+    fs::rename(partial, path)
+}
+
+/// An ID that no other copy has: the time in microseconds, which has 51 bits.
+pub(super) fn new_id() -> u64 {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(now.as_micros()).unwrap_or_default()
+}
+
+pub(super) fn write_block(output: &mut impl Write, block: Block, bytes: &[u8]) -> io::Result<()> {
     write(output, &Message::Block(block, bytes.len() as u64))?;
     output.write_all(bytes)
 }
 
-fn write(output: &mut impl Write, message: &Message) -> io::Result<()> {
-    writeln!(output, "{}", serde_json::to_string(message)?)
+pub(super) fn write(output: &mut impl Write, content: &impl Serialize) -> io::Result<()> {
+    // The library's own error would hide that of the disk.
+    output.write_all(&rmp_serde::to_vec(content).map_err(io::Error::other)?)
+}
+
+pub(super) fn read<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
+    rmp_serde::from_read(input)
+        .map_err(|error| io::Error::other(format!("the copy is incomplete or damaged: {error}")))
 }

@@ -3,9 +3,11 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use super::*;
+use crate::directory::transfer::install;
 
 fn shell(directory: &Path, script: &str) -> String {
     let output = Command::new("bash")
@@ -19,18 +21,24 @@ fn shell(directory: &Path, script: &str) -> String {
 
 /// Copies `live` to `copy`, with `change` before the last pass. Returns the bytes of that pass.
 fn copy_with(root: &Path, change: impl FnOnce()) -> usize {
-    let assembly = Assembly::new(&root.join("copy")).unwrap();
-    let mut tracker = Tracker::new(vec![Part::all_of(&root.join("live"))]);
+    let assembly = Assembly::new(root.join("numbered")).unwrap();
+    let mut tracker = Tracker::new(vec![Part::all_of(&root.join("live"))], Index::default());
     tracker
         .catch_up(&mut |block, bytes| assembly.write(block, bytes))
         .unwrap();
     change();
     let mut sent = 0;
-    let entries = tracker.pass(&mut |block, bytes| {
+    let last_pass = tracker.pass(&mut |block, bytes| {
         sent += bytes.len();
         assembly.write(block, bytes)
     });
-    assembly.finish(&entries.unwrap()).unwrap();
+    last_pass.unwrap();
+    assembly.set_sizes(tracker.entries()).unwrap();
+    fs::create_dir(root.join("copy")).unwrap();
+    assembly
+        .link(&root.join("copy"), tracker.entries())
+        .unwrap();
+    assembly.remove().unwrap();
     sent
 }
 
@@ -85,25 +93,152 @@ print(flush=True); os.read(0, 1); page[0] = 50";
     assert_eq!(fs::read(root.join("copy/mapped")).unwrap(), b"2");
 }
 
-#[test]
-fn truncated_transfer_is_refused() {
-    let root = tempfile::tempdir().unwrap();
-    let root = root.path();
-    shell(root, "mkdir live; echo text >live/file");
-    let mut sent = Vec::new();
-    stream::send(
-        vec![Part::all_of(&root.join("live"))],
-        io::empty(),
-        &mut sent,
-    )
-    .unwrap();
+/// The directory `live/data`, and a machine with a standby of it.
+struct Standby {
+    root: tempfile::TempDir,
+}
 
-    let receive = |length: usize| {
-        stream::receive(&root.join(length.to_string()), &sent[..length], io::sink())
-    };
-
-    assert!(receive(sent.len()).is_ok());
-    for length in [0, 10, sent.len() / 2, sent.len() - "\"End\"\n".len()] {
-        assert!(receive(length).is_err(), "{length}");
+impl Standby {
+    fn of(script: &str) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        shell(
+            root.path(),
+            "mkdir -p live/data other/data; echo stale >other/data/stale",
+        );
+        let standby = Self { root };
+        standby.change(script);
+        standby
     }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn change(&self, script: &str) {
+        shell(&self.path("live/data"), script);
+    }
+
+    fn open(&self) -> StoredCopy {
+        StoredCopy::open(&self.path("other/copy")).unwrap()
+    }
+
+    /// The bytes of the next round.
+    fn send(&self) -> Vec<u8> {
+        let (mut greeting, mut sent) = (Vec::new(), Vec::new());
+        self.open().receive(io::empty(), &mut greeting).unwrap_err();
+        let parts = Part::named(&self.path("live/data")).into_iter().collect();
+        let frozen = send_round(parts, &self.path("live/indexes"), &*greeting, &mut sent);
+        assert_eq!(frozen.unwrap(), Duration::ZERO);
+        sent
+    }
+
+    /// Makes a round, and returns its size.
+    fn round(&self) -> usize {
+        let sent = self.send();
+        self.open().receive(&*sent, io::sink()).unwrap();
+        sent.len()
+    }
+
+    fn list(&self, machine: &str) -> String {
+        let list =
+            r"find . -mindepth 1 -printf '%p %M %U %n %T@ %l\n' -type f -exec md5sum {} + | sort";
+        shell(&self.path(machine).join("data"), list)
+    }
+
+    /// Takes over, and lists the result.
+    fn take_over(&self) -> String {
+        install(&self.open(), &[self.path("other/data")]).unwrap();
+        self.list("other")
+    }
+}
+
+#[test]
+fn rounds_carry_only_the_changes_and_the_copy_stays_exact() {
+    let standby = Standby::of(
+        "mkdir old; for name in old/big saved log punched gone; do head -c 2000000 /dev/urandom >$name; done
+        truncate -s 20M sparse; echo end >>sparse; ln -s nowhere link; touch small{1..500}",
+    );
+    assert!(standby.round() > 10_000_000);
+    assert!(standby.round() < 20, "nothing has changed");
+
+    for (change, most) in [
+        (
+            "mv old new; ln new/big second; rm gone; mkdir gone; chmod 400 small1",
+            2_000,
+        ),
+        ("echo changed 1<>new/big", 70_000),
+        ("mv log log.1; echo first >log", 2_000),
+        ("cp saved next; echo changed 1<>next; mv next saved", 70_000),
+        ("truncate -s 70000 saved", 70_000),
+        (
+            "truncate -s 1M saved; fallocate -p -o 0 -l 1M punched",
+            1_200_000,
+        ),
+    ] {
+        standby.change(change);
+        let sent = standby.round();
+        assert!(sent < most, "{change}: {sent}");
+    }
+
+    assert_eq!(standby.take_over(), standby.list("live"));
+    let blocks = |name| fs::metadata(standby.path(name)).unwrap().blocks();
+    assert!(blocks("other/data/sparse") < 1_000 && blocks("other/data/punched") < 2_500);
+}
+
+#[test]
+fn interrupted_round_leaves_the_last_copy() {
+    let standby = Standby::of("head -c 300000 /dev/urandom >changed; echo text >removed");
+    standby.round();
+    let before = standby.list("live");
+    standby.change("head -c 400000 /dev/urandom 1<>changed; cp changed new; rm removed");
+    let sent = standby.send();
+
+    for length in (0..sent.len()).step_by(100_000).chain([sent.len() - 1]) {
+        let received = standby.open().receive(&sent[..length], io::sink());
+        assert!(received.is_err(), "{length}");
+    }
+
+    assert_eq!(standby.take_over(), before);
+}
+
+#[test]
+fn changes_that_have_arrived_are_applied_after_a_crash() {
+    let standby = Standby::of("head -c 300000 /dev/urandom >changed; echo text >removed");
+    standby.round();
+    standby.change("head -c 400000 /dev/urandom 1<>changed; rm removed");
+    // Without new files, the changes on the disk are what was sent.
+    let sent = standby.send();
+
+    for _ in ["before they are applied", "after"] {
+        fs::write(standby.path("other/copy/changes"), &sent).unwrap();
+        standby.open();
+    }
+
+    assert_eq!(standby.take_over(), standby.list("live"));
+}
+
+#[test]
+fn sender_without_an_index_replaces_the_whole_copy() {
+    let standby = Standby::of("head -c 300000 /dev/urandom >first; echo text >second");
+    standby.round();
+    standby.change("rm -r ../indexes first second; truncate -s 300000 third");
+
+    standby.round();
+
+    assert_eq!(standby.take_over(), standby.list("live"));
+}
+
+#[test]
+fn repeated_takeover_leaves_the_live_files_alone() {
+    let standby = Standby::of("echo old >file");
+    standby.round();
+    // The first attempt is killed when the copy has its names.
+    standby.open().tree().unwrap();
+    assert_eq!(standby.take_over(), standby.list("live"));
+    shell(&standby.path("other/data"), "echo new >file");
+    let written = standby.list("other");
+
+    assert_eq!(standby.take_over(), written);
+    standby.round();
+    assert_eq!(standby.list("other"), written);
 }

@@ -4,6 +4,7 @@
 //! if its page was clean. So the disk is flushed first, and only times from before that count as proof.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{Mode, OFlags, SeekFrom, lgetxattr, llistxattr, open, seek, statfs};
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Attributes, BLOCK_BYTES, Block, Entry};
@@ -28,19 +30,45 @@ const SHORT_PASS: Duration = Duration::from_millis(100);
 /// The receiver of changed bytes.
 pub(super) type BlockWriter<'a> = &'a mut dyn FnMut(Block, &[u8]) -> io::Result<()>;
 
+/// A device and an inode.
+type Inode = (u64, u64);
+
 /// Remembers what a copy has received.
 pub(super) struct Tracker {
     parts: Vec<Part>,
-    /// By device and inode.
-    files: HashMap<(u64, u64), TrackedFile>,
+    index: Index,
+    /// The large files that the copy had at the start, by name.
+    large: HashMap<OsString, Inode>,
+    /// The number of the present pass.
+    pass: u32,
+    /// The number of files that were read, and of blocks that were passed on.
+    reads: u64,
+    writes: u64,
     /// Change times before this second are proof.
     flushed: i64,
+    /// True if the disk is flushed before the next file is read. A pass that reads nothing needs no flush.
+    is_flush_due: bool,
+    /// When the present pass began, or its flush ended.
+    started: Instant,
     buffer: Vec<u8>,
 }
 
-#[derive(Default)]
+/// The content of a copy.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Index {
+    /// The number of the next new file.
+    pub(super) next: usize,
+    files: HashMap<Inode, TrackedFile>,
+    /// All names, each directory before its content.
+    entries: Vec<Entry>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
 struct TrackedFile {
     number: usize,
+    /// The last pass that saw it.
+    #[serde(skip)]
+    pass: u32,
     /// Its change time and size when it was last read, if they are proof.
     stamp: Option<(i64, i64, u64)>,
     /// The hashes of the blocks that the copy has, by offset. Elsewhere, it has holes.
@@ -49,27 +77,65 @@ struct TrackedFile {
 }
 
 impl Tracker {
-    pub(super) fn new(parts: Vec<Part>) -> Self {
+    pub(super) fn new(parts: Vec<Part>, index: Index) -> Self {
+        let files = index.files.iter();
+        let inodes: HashMap<usize, Inode> = files.map(|(key, one)| (one.number, *key)).collect();
+        let large = index.entries.iter().filter(|one| one.size > BLOCK_BYTES);
+        let large = large.filter_map(|one| Some((one.path.clone(), *inodes.get(&one.file)?)));
         Self {
             parts,
-            files: HashMap::new(),
+            large: large.collect(),
+            index,
+            pass: 0,
+            reads: 0,
+            writes: 0,
             flushed: i64::MIN,
+            is_flush_due: false,
+            started: Instant::now(),
             buffer: vec![0; length(BLOCK_BYTES)],
         }
     }
 
-    /// Makes passes while the application runs, for as long as they become much shorter.
-    pub(super) fn catch_up(&mut self, write: BlockWriter<'_>) -> io::Result<()> {
-        let mut previous = Duration::MAX;
+    /// The names that the last pass saw.
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.index.entries
+    }
+
+    /// True if any file was read.
+    pub(super) const fn has_read(&self) -> bool {
+        self.reads > 0
+    }
+
+    /// True if any block was passed on.
+    pub(super) const fn has_written(&self) -> bool {
+        self.writes > 0
+    }
+
+    /// The content of the copy once its files have their sizes, and those without a name are deleted.
+    pub(super) fn into_index(mut self) -> Index {
+        let Index { files, entries, .. } = &mut self.index;
+        let size = |entry: &Entry| if entry.is_file() { entry.size } else { 0 };
+        let sizes: HashMap<usize, u64> = entries.iter().map(|one| (one.file, size(one))).collect();
+        files.retain(|_, file| {
+            let size = sizes.get(&file.number);
+            size.map(|size| file.blocks.split_off(size)).is_some()
+        });
+        self.index
+    }
+
+    /// Makes passes while the application runs, for as long as they become much shorter. Returns the duration of the
+    /// last one, or none if it found no change: then the copy is of the moment when that pass began.
+    pub(super) fn catch_up(&mut self, write: BlockWriter<'_>) -> io::Result<Option<Duration>> {
+        let mut previous = None;
         loop {
-            self.flush()?;
-            let started = Instant::now();
-            self.pass(write)?;
-            let elapsed = started.elapsed();
-            if elapsed < SHORT_PASS || elapsed > previous / 2 {
-                return Ok(());
+            (self.is_flush_due, self.started) = (true, Instant::now());
+            let has_changed = self.pass(write)?;
+            self.is_flush_due = false;
+            let elapsed = self.started.elapsed();
+            let has_settled = |previous: Duration| elapsed < SHORT_PASS || elapsed > previous / 2;
+            if !has_changed || previous.replace(elapsed).is_some_and(has_settled) {
+                return Ok(has_changed.then_some(elapsed));
             }
-            previous = elapsed;
         }
     }
 
@@ -81,11 +147,14 @@ impl Tracker {
             sync(&root)?;
             self.flushed = now.cast_signed() - TIME_RESOLUTION;
         }
+        (self.is_flush_due, self.started) = (false, Instant::now());
         Ok(())
     }
 
-    /// Passes on what has changed. Returns all names, each directory before its content.
-    pub(super) fn pass(&mut self, write: BlockWriter<'_>) -> io::Result<Vec<Entry>> {
+    /// Passes on the blocks that have changed. Returns true if anything differs from the pass before.
+    pub(super) fn pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
+        self.pass += 1;
+        let writes = self.writes;
         let roots = self
             .parts
             .iter()
@@ -117,7 +186,29 @@ impl Tracker {
                 )));
             }
         }
-        Ok(entries)
+        let before = std::mem::replace(&mut self.index.entries, entries);
+        Ok(self.writes != writes || before != self.index.entries)
+    }
+
+    /// Begins to track a file. If it has replaced a large one, it takes over that one's blocks, because programs save
+    /// files by writing a new one and renaming it. A much smaller one is rather the successor of a rotated log.
+    fn track(&mut self, inode: Inode, name: &Path, size: u64) {
+        let files = &mut self.index.files;
+        let replaced = self.large.remove(name.as_os_str()).filter(|replaced| {
+            files.get(replaced).is_some_and(|file| {
+                file.pass != self.pass && size >= file.blocks.len() as u64 * BLOCK_BYTES / 2
+            })
+        });
+        let replaced = replaced.and_then(|replaced| files.remove(&replaced));
+        let mut file = replaced.unwrap_or_else(|| {
+            self.index.next += 1;
+            TrackedFile {
+                number: self.index.next - 1,
+                ..TrackedFile::default()
+            }
+        });
+        file.stamp = None;
+        files.insert(inode, file);
     }
 
     fn visit(
@@ -127,22 +218,30 @@ impl Tracker {
         metadata: &Metadata,
         write: BlockWriter<'_>,
     ) -> io::Result<Entry> {
-        let number = self.files.len();
-        let file = self.files.entry((metadata.dev(), metadata.ino()));
-        let file = file.or_insert_with(|| TrackedFile {
-            number,
-            ..TrackedFile::default()
-        });
+        let inode = (metadata.dev(), metadata.ino());
         let stamp = Some((metadata.ctime(), metadata.ctime_nsec(), metadata.len()));
+        let known = self.index.files.get(&inode).map(|file| file.stamp);
+        if known.is_none() {
+            self.track(inode, &name, metadata.len());
+        }
+        if self.is_flush_due && known != Some(stamp) {
+            self.flush().map_err(io::Error::other)?;
+        }
+        let file = self.index.files.entry(inode).or_default();
+        file.pass = self.pass;
         if file.stamp != stamp {
             file.stamp = None;
+            self.reads += 1;
             file.attributes = attributes(path, &mut self.buffer)?;
             if metadata.is_file() {
                 file.read(
                     &open_same(path, metadata)?,
                     metadata.len(),
                     &mut self.buffer,
-                    write,
+                    &mut |block, bytes| {
+                        self.writes += 1;
+                        write(block, bytes)
+                    },
                 )?;
             }
             file.stamp = stamp.filter(|_| metadata.ctime() < self.flushed);

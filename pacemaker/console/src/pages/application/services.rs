@@ -46,6 +46,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route(&format!("{one}/detach"), form(detach))
         .route(&format!("{one}/move"), form(move_service))
         .route(&format!("{one}/standby"), form(standby::set))
+        .route(&format!("{one}/takeover"), form(standby::take_over))
         .route(&format!("{one}/delete"), form(delete))
 }
 

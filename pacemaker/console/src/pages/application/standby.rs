@@ -1,8 +1,9 @@
-//! The standby of a database, and its sessions: a part of each service's card.
+//! The standby of a service, and the sessions of a database: a part of each service's card.
 
 use common::api::NoQuery;
 use common::api::applications::ServiceView;
-use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest};
+use common::api::data_copies::CopyKind;
+use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest, TAKE_OVER};
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;
 use common::size::ByteSize;
@@ -40,14 +41,24 @@ pub(super) fn section(
     activity: Option<&DatabaseActivity>,
 ) -> Markup {
     let path = app.path(&format!("/services/{}/standby", service.name));
-    let may_change = app.may_change() && service.server.is_some() && is_postgres(service);
+    let may_change = app.may_change()
+        && service
+            .copies
+            .iter()
+            .any(|copy| copy.kind == CopyKind::Live && !copy.nodes.is_empty());
     html! {
         @if let Some(standby) = &service.standby {
             p {
-                @if standby.is_in_sync { (state(Tone::Good, "Standby")) } @else { (state(Tone::Busy, "Standby")) }
+                @if standby.has_copy() && standby.trouble.is_none() { (state(Tone::Good, "Standby")) } @else { (state(Tone::Busy, "Standby")) }
                 " " (sentence(&standby.summary))
             }
             @if let Some(reason) = &standby.trouble { p .trouble { (sentence(reason)) } }
+            @if standby.awaits_takeover && app.may_change() {
+                form method="post" action=(app.path(&format!("/services/{}/takeover", service.name))) {
+                    (confirmation(&format!("Let the standby of {} take over? Later writes will be missing, and workers on node {} may continue until that machine is off.", service.name, standby.primary)))
+                    button { "Take over" }
+                }
+            }
         }
         @for copy in service.best_copies() {
             p .hint { "Copy: " (copy.name()) @if let Some(at) = copy.at { " of " (time(at)) } ", " (copy.describe()) }
@@ -57,7 +68,7 @@ pub(super) fn section(
             form method="post" action=(path) {
                 input type="hidden" name="wanted" value=(service.standby.is_none());
                 @if service.standby.is_some() {
-                    (confirmation(&format!("Remove the standby of {}? The database will no longer survive the loss of its machine.", service.name)))
+                    (confirmation(&format!("Remove the standby of {}? It will no longer survive the loss of its machine.", service.name)))
                     button .quiet { "Remove standby" }
                 } @else {
                     button .quiet { "Add standby" }
@@ -83,5 +94,15 @@ pub(super) async fn set(
 ) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&SET, names, &request).await?;
+    redirect(format!("/apps/{id}/services"))
+}
+
+pub(super) async fn take_over(
+    visitor: Visitor,
+    names: (ApplicationId, ServiceName),
+    _: NoQuery,
+) -> PageResult<FormResponse> {
+    let id = names.0;
+    visitor.change(&TAKE_OVER, names, &()).await?;
     redirect(format!("/apps/{id}/services"))
 }

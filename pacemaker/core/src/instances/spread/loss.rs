@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::api::data_copies::DataCopy;
 use common::api::moves::NodeLoss;
 use common::id::{InstanceId, NodeId};
 use common::node::Role;
@@ -93,6 +94,7 @@ impl State {
 
     fn describe_only_copies(&self, node: NodeId) -> Vec<String> {
         let data = self.only_copies(node).into_iter();
+        let data = data.filter(|one| one.fallback.as_ref().is_none_or(DataCopy::is_stored));
         data.map(|one| {
             let risk = self
                 .owner_of_data(&one)

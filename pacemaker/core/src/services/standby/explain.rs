@@ -67,9 +67,11 @@ impl Pair<'_> {
 }
 
 impl State {
-    /// The standby of a managed server, if one is wanted or is being removed.
+    /// The standby of a managed server or of an application's files, if one is wanted or is being removed.
     pub(crate) fn standby_view(&self, server: &Application) -> Option<StandbyView> {
-        let (record, primary) = server.replication.as_deref().zip(server.data_node)?;
+        let Some((record, primary)) = server.replication.as_deref().zip(server.data_node) else {
+            return self.file_standby_view(server);
+        };
         let standby = match (
             record.standby.map(|node| self.describe_node(node)),
             record.phase,
@@ -85,6 +87,8 @@ impl State {
             primary,
             node: record.standby,
             is_in_sync: record.successor().is_some(),
+            at: None,
+            awaits_takeover: false,
             summary: format!(
                 "the primary is on {}, and {standby}",
                 self.describe_node(primary)
@@ -93,7 +97,7 @@ impl State {
         })
     }
 
-    /// The lines of `pm why` about the standbys of an application's databases, or of a server.
+    /// The lines of `pm why` about the standbys of an application's databases and files, or of a server.
     pub(crate) fn describe_standbys(&self, application: &Application) -> Vec<String> {
         let owned = application
             .servers
@@ -110,7 +114,7 @@ impl State {
                 .unwrap_or_default();
             Some(format!(
                 "`{}`: {summary}{problem}",
-                server.serves.as_ref()?.service
+                self.service_with_files(server.id)?.1
             ))
         });
         lines.collect()

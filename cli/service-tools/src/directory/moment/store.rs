@@ -1,0 +1,251 @@
+//! The copy that a machine has received. A new one replaces it only when all changes are on the disk.
+//!
+//! ```text
+//! files/7, index     the last complete copy: the bytes by number, and the names
+//! changes.partial    changes that are arriving; new files go straight to `files`, where no name leads to them yet
+//! changes            all changes have arrived, and are being applied
+//! tree.partial       the copy is getting its names
+//! tree               the copy with its names, whose directories are becoming the live ones
+//! installed          was `tree` until all of them were live
+//! ```
+//! If a process is killed, these names tell the next one where to continue.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+
+use host::remove_if_present;
+
+use super::assembly::{Assembly, check_room};
+use super::stream::{CopyHead, Message, new_id, read, replace_file, write, write_block};
+use super::{BLOCK_BYTES, Entry};
+use crate::directory::kept::sync;
+
+const FILES: &str = "files";
+const INDEX: &str = "index";
+const ARRIVING: &str = "changes.partial";
+const CHANGES: &str = "changes";
+const PARTIAL_TREE: &str = "tree.partial";
+const TREE: &str = "tree";
+const INSTALLED: &str = "installed";
+/// The ID of the copy in `tree` or `installed`.
+const TREE_ID: &str = "tree.id";
+
+/// A received copy, locked for one process at a time.
+pub(in crate::directory) struct StoredCopy {
+    root: PathBuf,
+    directory: File,
+}
+
+impl StoredCopy {
+    pub(in crate::directory) fn open(root: &Path) -> io::Result<Self> {
+        fs::create_dir_all(root)?;
+        let copy = Self {
+            root: root.to_owned(),
+            directory: File::open(root)?,
+        };
+        // A process whose leader was lost may take a moment to end.
+        copy.directory.lock()?;
+        if copy.has(CHANGES) {
+            copy.apply_changes()?;
+        }
+        Ok(copy)
+    }
+
+    /// Deletes everything.
+    pub(in crate::directory) fn clear(&self) -> io::Result<()> {
+        fs::read_dir(&self.root)?.try_for_each(|entry| remove_if_present(&entry?.path()))
+    }
+
+    /// Receives a newer copy. If that fails, the present one stays.
+    pub(in crate::directory) fn receive(
+        &self,
+        input: impl BufRead,
+        output: impl Write,
+    ) -> io::Result<()> {
+        if self.has(INSTALLED) {
+            // The files may be the live ones.
+            self.clear()?;
+        }
+        remove_if_present(&self.path(PARTIAL_TREE))?;
+        self.drop_arrivals()?;
+        match self.receive_changes(input, output) {
+            Ok(true) => {
+                self.rename(ARRIVING, CHANGES)?;
+                self.apply_changes()
+            }
+            Ok(false) => fs::remove_file(self.path(ARRIVING)),
+            Err(error) => self.drop_arrivals().and(Err(error)),
+        }
+    }
+
+    /// Writes the changes to the disk. Returns false if there are none.
+    fn receive_changes(&self, mut input: impl BufRead, mut output: impl Write) -> io::Result<bool> {
+        let base = self.read_index(read::<CopyHead>)?;
+        let mut changes = BufWriter::new(File::create(self.path(ARRIVING))?);
+        // After a power cut, this name must show that there may be new files.
+        self.directory.sync_all()?;
+        let (files, mut bytes) = (self.files()?, Vec::new());
+        writeln!(output, "{}", serde_json::to_string(&base)?)?;
+        loop {
+            output.flush()?;
+            if input.fill_buf()?.is_empty() {
+                return Err(io::Error::other("the other machine stopped sending"));
+            }
+            match next_message(&mut input, &mut bytes)? {
+                Message::Block(block, _) if block.file >= base.next => {
+                    files.write_if_room(block, &bytes)?;
+                }
+                Message::Block(block, _) => {
+                    check_room(&self.root, 0)?;
+                    write_block(&mut changes, block, &bytes)?;
+                }
+                Message::CaughtUp => {
+                    sync(&self.root)?;
+                    writeln!(output, "caught up")?;
+                }
+                Message::Unchanged => return Ok(false),
+                end @ Message::End(_) => {
+                    write(&mut changes, &end)?;
+                    // Files may grow by as much when the changes are applied.
+                    check_room(&self.root, changes.into_inner()?.metadata()?.len())?;
+                    // The input only ends if the sender has succeeded, which includes flushing its own disk.
+                    input.read_to_end(&mut bytes)?;
+                    return sync(&self.root).map(|()| true);
+                }
+                name => write(&mut changes, &name)?,
+            }
+        }
+    }
+
+    /// Deletes what a copy that was never completed has left.
+    fn drop_arrivals(&self) -> io::Result<()> {
+        if self.has(ARRIVING) {
+            self.files()?.retain(&self.entries()?)?;
+            sync(&self.root)?;
+            fs::remove_file(self.path(ARRIVING))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the complete changes part of the copy. Repeating this has the same result.
+    fn apply_changes(&self) -> io::Result<()> {
+        let by_name = |entry: Entry| (PathBuf::from(&entry.path), entry);
+        let mut names: BTreeMap<_, _> = self.entries()?.into_iter().map(by_name).collect();
+        let mut changes = BufReader::new(File::open(self.path(CHANGES))?);
+        let (files, mut changed, mut bytes) = (self.files()?, HashSet::new(), Vec::new());
+        let head = loop {
+            match next_message(&mut changes, &mut bytes)? {
+                Message::Reset => names.clear(),
+                Message::Block(block, _) => {
+                    changed.insert(block.file);
+                    files.write(block, &bytes)?;
+                }
+                Message::Entry(entry) => {
+                    changed.insert(entry.file);
+                    names.extend([by_name(entry)]);
+                }
+                Message::Removed(path) => drop(names.remove(Path::new(&path))),
+                Message::End(head) => break head,
+                Message::CaughtUp | Message::Unchanged => {}
+            }
+        };
+        let entries: Vec<Entry> = names.into_values().collect();
+        files.set_sizes(entries.iter().filter(|one| changed.contains(&one.file)))?;
+        files.retain(&entries)?;
+        replace_file(&self.path(INDEX), |file| {
+            write(file, &head).and_then(|()| write(file, &entries))
+        })?;
+        sync(&self.root)?;
+        fs::remove_file(self.path(CHANGES))?;
+        self.directory.sync_all()
+    }
+
+    /// True if the copy has its names, and is not installed completely.
+    pub(in crate::directory) fn has_tree(&self) -> bool {
+        self.has(TREE)
+    }
+
+    /// Gives the copy its names, unless it has them, and returns their directory. None if it is installed.
+    pub(in crate::directory) fn tree(&self) -> io::Result<Option<PathBuf>> {
+        if !self.has(TREE) && !self.has(INSTALLED) {
+            if !self.has(INDEX) {
+                return Err(io::Error::other("this machine does not have the copy"));
+            }
+            self.files()?.link(&self.begin_tree()?, &self.entries()?)?;
+            self.complete_tree()?;
+        }
+        remove_if_present(&self.path(INDEX))?;
+        remove_if_present(&self.path(FILES))?;
+        Ok(self.has(TREE).then(|| self.path(TREE)))
+    }
+
+    /// Returns an empty directory for the copy with its names.
+    pub(in crate::directory) fn begin_tree(&self) -> io::Result<PathBuf> {
+        let partial = self.path(PARTIAL_TREE);
+        remove_if_present(&partial)?;
+        fs::create_dir(&partial).map(|()| partial)
+    }
+
+    pub(in crate::directory) fn complete_tree(&self) -> io::Result<()> {
+        replace_file(&self.path(TREE_ID), |file| write(file, &new_id()))?;
+        sync(&self.root)?;
+        self.rename(PARTIAL_TREE, TREE)
+    }
+
+    /// A number that only this tree has.
+    pub(in crate::directory) fn tree_id(&self) -> io::Result<u64> {
+        read(&mut File::open(self.path(TREE_ID))?)
+    }
+
+    /// Records that the directories of the tree are live, and returns the directory with the rest of it.
+    pub(in crate::directory) fn mark_installed(&self) -> io::Result<PathBuf> {
+        if self.has(TREE) {
+            self.rename(TREE, INSTALLED)?;
+        }
+        Ok(self.path(INSTALLED))
+    }
+
+    fn entries(&self) -> io::Result<Vec<Entry>> {
+        self.read_index(|file| read::<CopyHead>(file).and_then(|_| read(file)))
+    }
+
+    /// Reads from the index, which has the head of the copy and then its entries. Without one, both are empty.
+    fn read_index<T: Default>(
+        &self,
+        part: impl FnOnce(&mut BufReader<File>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        match File::open(self.path(INDEX)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+            file => part(&mut BufReader::new(file?)),
+        }
+    }
+
+    fn files(&self) -> io::Result<Assembly> {
+        Assembly::new(self.path(FILES))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.path(from), self.path(to))?;
+        self.directory.sync_all()
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.path(name).exists()
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.join(name)
+    }
+}
+
+/// Reads a message, and the bytes of a block into `bytes`.
+fn next_message(input: &mut impl Read, bytes: &mut Vec<u8>) -> io::Result<Message> {
+    let message = read(input)?;
+    if let Message::Block(_, length) = message {
+        bytes.clear();
+        input.take(length.min(BLOCK_BYTES)).read_to_end(bytes)?;
+    }
+    Ok(message)
+}

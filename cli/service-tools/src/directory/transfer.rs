@@ -1,0 +1,166 @@
+//! Copies all directories of an application to another machine: for a move, for a standby, or to rescue what a former
+//! primary has written.
+//!
+//! ```text
+//! send, send-round ─► receive, receive-round ─► a complete copy ─► receive, take-over ─► the live directories
+//! ```
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use common::assignment::{REPLACED_FILES, TEMPORARY_COPY, copy_directory, service_of_directory};
+use host::remove_if_present;
+
+use super::archive::{self, Part};
+use super::kept::{KeptFiles, all_replaced, force_rename, sync};
+use super::moment::{self, StoredCopy};
+use super::sqlite::Copies;
+use super::{copy_error, replace_error, unpack};
+use crate::error::ToolError;
+use crate::{ClientTask, DataSelector, failed};
+
+/// Bits that turn the ID of a tree into the numbers of its files, and of the files that they replace.
+const ARRIVED: u64 = 1 << 53;
+const OUTDATED: u64 = 1 << 54;
+
+pub(crate) fn run(
+    task: ClientTask,
+    paths: &[PathBuf],
+    selector: &DataSelector,
+) -> Result<(), ToolError> {
+    let first = paths.first();
+    let first = first.ok_or_else(|| failed("the application has no directory service"))?;
+    let replaced = all_replaced(first).map_err(copy_error)?;
+    let number = selector.with.unwrap_or(TEMPORARY_COPY);
+    let root = replaced.join(copy_directory(number));
+    let (input, output) = (io::stdin().lock(), io::BufWriter::new(io::stdout().lock()));
+    let mut parts: Vec<Part> = paths.iter().filter_map(|path| Part::named(path)).collect();
+    match task {
+        ClientTask::SendRound => {
+            let frozen = moment::send_round(parts, &root, input, output).map_err(copy_error)?;
+            // The leader reads the last line.
+            return writeln!(io::stderr(), "{}", frozen.as_millis()).map_err(copy_error);
+        }
+        ClientTask::Send | ClientTask::Pack => {
+            parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
+            if task == ClientTask::Send {
+                moment::send_move(parts, &root, input, output).map_err(copy_error)?;
+            } else {
+                // The application has stopped, so its databases need no copies.
+                archive::pack(&parts, &Copies::new().map_err(copy_error)?, output)?;
+            }
+            // The agent has been told to start nothing here. It must remember that even after a power cut, because
+            // another machine will soon have the files.
+            return sync(&replaced)
+                .map_err(|error| failed(format!("could not write to the disk: {error}")));
+        }
+        _ => drop((input, output)),
+    }
+    let copy = StoredCopy::open(&root).map_err(copy_error)?;
+    if number != TEMPORARY_COPY {
+        return receive(task, &copy, paths, selector.keep);
+    }
+    copy.clear().map_err(copy_error)?;
+    let received = receive(task, &copy, paths, selector.keep);
+    // Runs even after a failure.
+    let cleared = copy.clear().map_err(copy_error);
+    received.and(cleared)
+}
+
+/// The files that restores have replaced in each directory.
+fn replaced_parts(replaced: &Path) -> io::Result<Vec<Part>> {
+    let mut parts = Vec::new();
+    for entry in fs::read_dir(replaced)? {
+        let name = entry?.file_name();
+        if !name.as_encoded_bytes().starts_with(b"@") {
+            parts.extend(Part::named(replaced).map(|part| Part {
+                name: part.name.join(name),
+                ..part
+            }));
+        }
+    }
+    Ok(parts)
+}
+
+fn receive(
+    task: ClientTask,
+    copy: &StoredCopy,
+    paths: &[PathBuf],
+    keep: Option<u64>,
+) -> Result<(), ToolError> {
+    // Parts of the copy may have moved to the live directories already.
+    if copy.has_tree() {
+        install(copy, paths).map_err(replace_error)?;
+    }
+    match task {
+        ClientTask::TakeOver => {}
+        ClientTask::Unpack => {
+            let tree = copy.begin_tree().map_err(replace_error)?;
+            unpack(&tree)?;
+            copy.complete_tree().map_err(replace_error)?;
+        }
+        _ => copy
+            .receive(io::stdin().lock(), io::stdout())
+            .map_err(copy_error)?,
+    }
+    match (task, keep) {
+        (ClientTask::ReceiveRound, _) => Ok(()),
+        (_, Some(number)) => set_aside(copy, paths, number),
+        (_, None) => install(copy, paths),
+    }
+    .map_err(replace_error)
+}
+
+/// Puts a copy in place of any files that are left here from an earlier move. Continues where an earlier process
+/// stopped, and does nothing if that has been done.
+pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
+    let (tree, id) = (copy.tree()?, copy.tree_id()?);
+    if let Some(tree) = tree {
+        for path in paths {
+            let files = KeptFiles::open(path)?;
+            let directory = tree.join(path.file_name().unwrap_or_default());
+            if directory.exists() {
+                force_rename(&directory, &files.replaced_path(id | ARRIVED))?;
+            }
+            // The copy lacks a directory that was added after it.
+            if files.has(id | ARRIVED) || files.is_swapping(id | OUTDATED) {
+                files.swap(id | ARRIVED, id | OUTDATED)?;
+            }
+        }
+    }
+    let rest = copy.mark_installed()?;
+    for path in paths {
+        let files = KeptFiles::open(path)?;
+        files.discard(id | OUTDATED)?;
+        let target = files.replaced_directory();
+        let carried = rest
+            .join(REPLACED_FILES)
+            .join(target.file_name().unwrap_or_default());
+        if carried.exists() {
+            remove_if_present(target)?;
+            force_rename(&carried, target)?;
+        }
+    }
+    sync(&rest)
+}
+
+/// Keeps a copy next to the live directories, under a number. The leader reads their sizes from the last line.
+fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64) -> io::Result<()> {
+    let (tree, mut sizes) = (
+        copy.tree()?.ok_or(io::ErrorKind::NotFound)?,
+        BTreeMap::new(),
+    );
+    for path in paths {
+        let (files, name) = (KeptFiles::open(path)?, path.file_name().unwrap_or_default());
+        let kept = files.replaced_path(number);
+        if !kept.exists() {
+            force_rename(&tree.join(name), &kept)?;
+        }
+        let service = service_of_directory(&name.to_string_lossy()).to_owned();
+        sizes.insert(service, host::directory_size(&kept));
+    }
+    sync(&tree)?;
+    writeln!(io::stderr(), "{}", serde_json::json!(sizes))
+}

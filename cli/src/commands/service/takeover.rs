@@ -1,0 +1,93 @@
+//! `pm service takeover`: continues with the asynchronous standbys of services whose machine is down.
+
+use clap::Args;
+use common::api::applications::{ApplicationView, ServiceView};
+use common::api::standby::TAKE_OVER;
+use serde_json::json;
+
+use super::backup::{ServiceRef, follow, show_job};
+use super::{ServiceTarget, choose};
+use crate::connection::Connection;
+use crate::error::CommandResult;
+use crate::terminal::confirm;
+use crate::terminal::output::ago;
+use crate::terminal::suggestion::command_with_yes;
+
+/// Arguments of `pm service takeover`.
+#[derive(Debug, Args)]
+pub(crate) struct TakeoverArguments {
+    #[command(flatten)]
+    target: ServiceTarget,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Lets standbys take over, after confirmation.
+pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) -> CommandResult {
+    let TakeoverArguments { target, yes } = arguments;
+    let action = format!("let a standby of `{}` take over", target.application);
+    let application = connection.application(&target.application).await?;
+    let mut services = waiting(&application);
+    if target.service.is_some() || services.is_empty() {
+        // If it cannot take over, the cluster says why.
+        services = vec![choose(application.clone(), target.service.as_ref(), &action)?.1];
+    }
+    let warnings: Vec<String> = services.iter().filter_map(warning).collect();
+    if *yes {
+        connection.inform(&warnings.join("\n"));
+    } else if !warnings.is_empty() {
+        let name = application.name.as_str();
+        let service = target.service.as_ref().map(|service| format!(" {service}"));
+        let command = format!("service takeover {name}{}", service.unwrap_or_default());
+        let yes_command = command_with_yes(&command, &application.workspace);
+        confirm::ask(&warnings.join("\n"), name, &action, &yes_command)?;
+    }
+    for ServiceView { name, .. } in &services {
+        let names = (application.id, name.clone());
+        let accepted = connection.change(&TAKE_OVER, names, &(), &action).await?;
+        show_job(connection, accepted.job, &action).await?;
+        follow(
+            connection,
+            ServiceRef::new(application.id, name),
+            accepted,
+            &action,
+        )
+        .await?;
+    }
+    let standbys = services
+        .iter()
+        .filter_map(|one| Some((&one.name, one.standby.as_ref()?)));
+    let results = standbys
+        .clone()
+        .map(|(name, one)| json!({ "service": name, "node": one.node, "at": one.at }));
+    connection.print(&json!({ "services": results.collect::<Vec<_>>() }), |_| {
+        let lines = standbys.clone().filter_map(|(name, one)| {
+            Some(format!(
+                "`{name}` is on node {} now, with the data from {}. If node {} comes back, its data is kept as a backup for a week.",
+                one.node?, one.at?, one.primary
+            ))
+        });
+        lines.collect::<Vec<_>>().join("\n")
+    })
+}
+
+/// The databases that wait for a takeover, which the application needs to start, and then one directory for all.
+fn waiting(application: &ApplicationView) -> Vec<ServiceView> {
+    let all = application.services.iter();
+    let all = all.filter(|one| one.standby.as_ref().is_some_and(|one| one.awaits_takeover));
+    let (mut databases, directories): (Vec<_>, Vec<_>) =
+        all.cloned().partition(|one| one.server.is_some());
+    databases.extend(directories.into_iter().next());
+    databases
+}
+
+fn warning(service: &ServiceView) -> Option<String> {
+    let standby = service.standby.as_ref().filter(|one| one.awaits_takeover)?;
+    Some(format!(
+        "The standby of `{}` has the data of {}; later writes will be missing. Workers and crons on node {} may continue until that machine is off.",
+        service.name,
+        ago(standby.at?),
+        standby.primary
+    ))
+}
