@@ -48,6 +48,7 @@ programs! {
     REDIS: "redis-server" from "redis-server",
     REGISTRY: "docker-registry" from "docker-registry",
     SLOWHTTPTEST: "slowhttptest" from "slowhttptest",
+    SQLITE: "sqlite3" from "sqlite3",
     SSH: "ssh" from "openssh-client",
     SSHD: "sshd" from "openssh-server",
     USER_MODE_LINUX: "linux.uml" from "user-mode-linux",

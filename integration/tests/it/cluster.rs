@@ -13,6 +13,7 @@ mod disks;
 mod drain;
 mod encryption;
 mod exclusive;
+pub(crate) mod faults;
 mod handover;
 mod https;
 mod images;
@@ -39,7 +40,7 @@ use anyhow::Result;
 use integration::{NamespaceCluster, TestApp, eventually, lasts};
 
 /// Three machines that each do everything.
-const THREE: [&str; 3] = [integration::ALL_ROLES; 3];
+pub(crate) const THREE: [&str; 3] = [integration::ALL_ROLES; 3];
 /// Three pacemakers, and two machines that serve.
 const SPLIT_ROLES: [&str; 5] = [
     "pacemaker",

@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result};
 use integration::{eventually, lasts};
 use testing::{Tier, rounds};
 
-use self::shop::{Fault, Shop, now};
+use self::shop::{Shop, now};
+use super::faults::Fault;
 
 /// The faults of one machine.
 const FAULTS: [Fault; 5] = [

@@ -3,11 +3,14 @@
 //! The test runs the commands that the messages suggest.
 
 mod rows;
+mod standbys;
 
 use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
+use common::api::standby::StandbyView;
+use common::time::Timestamp;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use integration::eventually;
@@ -32,9 +35,9 @@ enum Event {
 #[tokio::test]
 async fn applications_keep_their_data_through_disasters() -> Result<()> {
     use Event::{AllLost, Clone, Drain, MachineLost, Move, Restore};
-    use Row::{Files, Image, Mariadb, Network, Plain, Redis, Sleeper, Standby};
+    use Row::{Files, Image, Mariadb, Network, Plain, Redis, Sleeper, Sqlite, Standby};
     let rows = [
-        Standby, Network, Files, Image, Plain, Mariadb, Redis, Sleeper,
+        Standby, Network, Files, Image, Plain, Mariadb, Redis, Sleeper, Sqlite,
     ];
     let events = [Clone, Restore, Move, Drain, MachineLost, AllLost];
     require(&[
@@ -43,13 +46,15 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
         need::REDIS,
         need::BUILDAH,
         need::BUSYBOX,
+        need::SQLITE,
     ]);
     let servers = &Servers::boot_with(4, System::WithPrograms).await?;
     servers.run("pm up --minimal one two three").await?;
+    let computer = servers.computer();
     let deployments = stream::iter(rows)
-        .take(rounds(3, 3, 8))
-        .map(|row| Counter::deploy(servers, row, ""));
-    let all: &[Counter<'_>] = &deployments.buffered(2).try_collect::<Vec<_>>().await?;
+        .take(rounds(3, 3, 9))
+        .map(|row| Counter::deploy((&computer, servers.port(1, 80)), row, ""));
+    let all: &[Counter] = &deployments.buffered(2).try_collect::<Vec<_>>().await?;
     // A schedule starts the archive at once.
     for_all(all, async |one| {
         one.service("backup --every 24")
@@ -96,21 +101,18 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
 }
 
 /// Does something with all applications at once. An error has the cluster's explanation.
-async fn for_all<'a, T>(
-    all: &[Counter<'a>],
-    action: impl AsyncFn(&Counter<'a>) -> Result<T>,
-) -> Result<()> {
+async fn for_all<T>(all: &[Counter], action: impl AsyncFn(&Counter) -> Result<T>) -> Result<()> {
     let outcomes = all.iter().map(async |one| {
 let Err(error) = action(one).await else { return Ok(()) };
 let (name, target) = (&one.name, &one.target);
 let line = format!("set +e; pm service show {target}; pm job list {name}; for one in {name} db.{name}; do pm why $one; pm logs $one | tail; done");
-Err(error.context(one.servers.try_run(&line).await?.stdout))
+Err(error.context(one.computer.try_run(&line).await?.stdout))
 });
     try_join_all(outcomes).await.map(drop)
 }
 
 /// Restores a backup that was made under writes, and undoes that.
-async fn restore(one: &Counter<'_>) -> Result<()> {
+async fn restore(one: &Counter) -> Result<()> {
     let before = one.write().await?;
     let backup = one.while_writing(one.service("backup")).await?;
     ensure!(
@@ -128,19 +130,19 @@ async fn restore(one: &Counter<'_>) -> Result<()> {
         "nothing was restored"
     );
     one.acknowledged.replace(live);
-    run_suggested(one.servers, &restored, "pm service restore")
+    run_suggested(&one.computer, &restored, "pm service restore")
         .await
         .map(drop)
 }
 
-async fn clone(one: &Counter<'_>) -> Result<()> {
-    let twin = Counter::deploy(one.servers, one.row, "twin").await?;
+async fn clone(one: &Counter) -> Result<()> {
+    let twin = Counter::deploy((&one.computer, one.router.get()), one.row, "twin").await?;
     for _ in 0..10 {
         one.write().await?;
     }
     twin.acknowledged.replace(one.acknowledged.borrow().clone());
 
-    one.servers
+    one.computer
         .run(&format!(
             "pm service clone {} {} --yes",
             one.name, twin.name
@@ -150,14 +152,14 @@ async fn clone(one: &Counter<'_>) -> Result<()> {
     twin.has_all_up_to(u32::MAX)
         .await
         .context(twin.name.clone())?;
-    one.servers
+    one.computer
         .run(&format!("pm app delete {} --yes --no-backup", twin.name))
         .await
         .map(drop)
 }
 
 /// Moves the data to each node, unless it is there.
-async fn move_through(one: &Counter<'_>, nodes: &[u8]) -> Result<()> {
+async fn move_through(one: &Counter, nodes: &[u8]) -> Result<()> {
     for node in nodes {
         settle(one).await?;
         if !one
@@ -172,14 +174,14 @@ async fn move_through(one: &Counter<'_>, nodes: &[u8]) -> Result<()> {
 }
 
 /// Waits for the release that follows the move of a server, and for the standby.
-async fn settle(one: &Counter<'_>) -> Result<()> {
+async fn settle(one: &Counter) -> Result<()> {
     one.until("the standby is in sync", |service| {
-        service.standby.as_ref().is_none_or(|one| one.is_in_sync)
+        service.standby.as_ref().is_none_or(StandbyView::has_copy)
     })
     .await?;
     let jobs = format!("pm job list {}", one.name);
     eventually("no job runs", async || {
-        one.servers
+        one.computer
             .run(&jobs)
             .await
             .ok()
@@ -189,32 +191,24 @@ async fn settle(one: &Counter<'_>) -> Result<()> {
     .map(drop)
 }
 
-/// All data is on node 2.
-async fn drain(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
+/// All data is on node 2, and one command moves it.
+async fn drain(servers: &Servers, all: &[Counter]) -> Result<()> {
     servers.run("pm node drain 2 --yes --detach").await?;
     for_all(all, async |one| {
-        // A standby takes over by itself.
-        if one.row != Row::Standby {
-            one.service("backup").await?;
-            one.service("restore --yes").await?;
-            let owner = if one.target.ends_with(" db") {
-                "db."
-            } else {
-                ""
-            };
-            let advice = servers.run(&format!("pm why {owner}{}", one.name)).await?;
-            one.while_writing(run_suggested(one.servers, &advice, "pm service move"))
-                .await?;
-        }
-        one.while_writing(servers.run("pm node drain 2 --yes"))
-            .await
+        let drained = one
+            .while_writing(servers.run("pm node drain 2 --yes"))
+            .await?;
+        ensure_contains(&drained, &["Node 2 is empty"])?;
+        let service = one.service("show").await?;
+        ensure!(!service.contains("the live data, on node 2"), "{service}");
+        Ok(())
     })
     .await?;
     servers.run("pm node undrain 2").await.map(drop)
 }
 
 /// Writes what only the archive of a PostgreSQL will have. For `Network`, the backup stays the newer copy.
-async fn write_to_archive(one: &Counter<'_>) -> Result<()> {
+async fn write_to_archive(one: &Counter) -> Result<()> {
     if ![Row::Plain, Row::Standby].contains(&one.row) {
         return Ok(());
     }
@@ -237,14 +231,14 @@ async fn write_to_archive(one: &Counter<'_>) -> Result<()> {
     Ok(())
 }
 
-async fn lose_machine(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
+async fn lose_machine(servers: &Servers, all: &[Counter]) -> Result<()> {
     for_all(all, async |one| {
         move_through(one, &[3]).await?;
         one.service("backup").await?;
-        if one.row == Row::Standby {
-            one.write().await.map(drop)
-        } else {
-            write_to_archive(one).await
+        match one.row {
+            Row::Standby => one.write().await.map(drop),
+            Row::Sqlite => one.write().await.and(one.await_copy().await),
+            _ => write_to_archive(one).await,
         }
     })
     .await?;
@@ -262,23 +256,40 @@ async fn lose_machine(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
     .await?;
     ensure!(!advice.contains("gets requests"), "{advice}");
     let removed = eventually("the node is removed", async || {
-        run_suggested(servers, &advice, "pm node remove").await.ok()
+        run_suggested(&servers.computer(), &advice, "pm node remove")
+            .await
+            .ok()
     })
     .await?;
     for_all(all, async |one| {
-if one.row != Row::Standby {
-return run_suggested(one.servers, &removed, &format!("pm service restore {}", one.target)).await.map(drop);
-}
-// The old primary died before this time was archived.
-let expected = one.acknowledged.borrow().last().copied().unwrap_or_default();
-one.write().await?;
-one.service(&format!("restore --to {before} --into before")).await?;
-let last = servers.run("echo \"SELECT 'last=' || max(number) || '.' FROM numbers\" | pm service shell standby before").await?;
-ensure_contains(&last, &[&format!("last={expected}.")])
-}).await
+        let verb = match one.row {
+            Row::Standby => return recover_before(one, before).await,
+            Row::Sqlite => "takeover",
+            _ => "restore",
+        };
+        let words = format!("pm service {verb} {}", one.target);
+        run_suggested(&one.computer, &removed, &words)
+            .await
+            .map(drop)
+    })
+    .await
 }
 
-async fn lose_all(servers: &Servers, all: &[Counter<'_>]) -> Result<()> {
+/// Recovers a time that the old primary of a PostgreSQL had not archived when it died.
+async fn recover_before(one: &Counter, before: Timestamp) -> Result<()> {
+    let expected = one.last_before(before);
+    one.write().await?;
+    one.service(&format!("restore --to {before} --into before"))
+        .await?;
+    let query = "SELECT 'last=' || max(number) || '.' FROM numbers";
+    let shell = format!("echo \"{query}\" | pm service shell standby before");
+    ensure_contains(
+        &one.computer.run(&shell).await?,
+        &[&format!("last={expected}.")],
+    )
+}
+
+async fn lose_all(servers: &Servers, all: &[Counter]) -> Result<()> {
     let buckets = servers.directory().join("buckets");
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;

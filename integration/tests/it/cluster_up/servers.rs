@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
@@ -23,6 +23,10 @@ pub(super) struct Servers {
     machines: Vec<Child>,
     directory: TempDir,
 }
+
+/// The administrator's computer: a home directory with `bin/pm` and `hosts`.
+#[derive(Clone)]
+pub(super) struct Computer(pub(super) PathBuf);
 
 /// The software of a server.
 #[derive(Clone, Copy, Debug)]
@@ -115,9 +119,49 @@ impl Servers {
         self.directory.path()
     }
 
+    pub(super) fn computer(&self) -> Computer {
+        Computer(self.directory().to_owned())
+    }
+
     /// Runs a command line on the administrator's computer.
     pub(super) async fn try_run(&self, line: &str) -> Result<PmOutput> {
-        let dir = self.directory();
+        self.computer().try_run(line).await
+    }
+
+    /// The same for one that must succeed. Returns all of its output.
+    pub(super) async fn run(&self, line: &str) -> Result<String> {
+        self.computer().run(line).await
+    }
+
+    /// The hostname of a cluster that begins on this machine.
+    pub(super) fn hostname(&self, machine: u8) -> String {
+        hostname(&self.network, machine)
+    }
+
+    pub(super) fn port(&self, machine: u8, port: u16) -> SocketAddr {
+        (self.network.address(machine), port).into()
+    }
+
+    /// Waits until a machine responds to a request for `host` and `path` with this text.
+    pub(super) async fn serves(
+        &self,
+        machine: u8,
+        (host, path): (&str, &str),
+        text: &str,
+    ) -> Result<()> {
+        let poll = || async {
+            let mut connection = Connection::open(self.port(machine, 80)).await.ok()?;
+            let response = connection.get(host, path).await.ok()?;
+            (response.status == 200 && response.text().contains(text)).then_some(())
+        };
+        eventually(&format!("{host}{path} has `{text}`"), poll).await
+    }
+}
+
+impl Computer {
+    /// Runs a command line.
+    pub(super) async fn try_run(&self, line: &str) -> Result<PmOutput> {
+        let dir = &self.0;
         let mut command = Command::new("unshare");
         command
             .args(["--mount", "bash"])
@@ -144,30 +188,6 @@ impl Servers {
             .success()
             .context(line.to_owned())?;
         Ok(output.stderr + &output.stdout)
-    }
-
-    /// The hostname of a cluster that begins on this machine.
-    pub(super) fn hostname(&self, machine: u8) -> String {
-        hostname(&self.network, machine)
-    }
-
-    pub(super) fn port(&self, machine: u8, port: u16) -> SocketAddr {
-        (self.network.address(machine), port).into()
-    }
-
-    /// Waits until a machine responds to a request for `host` and `path` with this text.
-    pub(super) async fn serves(
-        &self,
-        machine: u8,
-        (host, path): (&str, &str),
-        text: &str,
-    ) -> Result<()> {
-        let poll = || async {
-            let mut connection = Connection::open(self.port(machine, 80)).await.ok()?;
-            let response = connection.get(host, path).await.ok()?;
-            (response.status == 200 && response.text().contains(text)).then_some(())
-        };
-        eventually(&format!("{host}{path} has `{text}`"), poll).await
     }
 }
 

@@ -10,6 +10,7 @@ mod deletion;
 mod deployments;
 mod domains;
 mod exclusive;
+mod file_standby;
 mod files;
 mod final_backups;
 mod gone;

@@ -15,6 +15,7 @@ use testing::{need, require};
 
 use super::history::History;
 use crate::cluster::THREE;
+use crate::cluster::faults::{Fault, Faults};
 use crate::databases::POSTGRES;
 
 /// Room for two copies of a PostgreSQL with its log.
@@ -24,25 +25,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const TABLES: &str = "CREATE TABLE IF NOT EXISTS counter AS SELECT 0::bigint AS value; \
     CREATE TABLE IF NOT EXISTS writes (value bigint, id text)";
 
-/// Something that happens to a machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
-    PowerCut,
-    CutOff,
-    Frozen,
-    FullDisk,
-    WrongClock,
-    /// It cannot reach this machine, but both reach the third.
-    PartedFrom(u8),
-    /// No machine reaches a pacemaker of another one, so none of them leads.
-    NoLeader,
-}
-
 pub(super) struct Shop {
     pub(super) cluster: NamespaceCluster,
     history: PathBuf,
-    /// The faults that have not been repaired.
-    faults: Vec<(u8, Fault)>,
+    faults: Faults,
 }
 
 pub(super) fn now() -> u64 {
@@ -75,7 +61,7 @@ impl Shop {
         let shop = Self {
             cluster,
             history,
-            faults: Vec::new(),
+            faults: Faults::default(),
         };
         shop.counts().await?;
         Ok(shop)
@@ -158,42 +144,12 @@ impl Shop {
         )))
     }
 
-    /// Causes a fault. A machine that is off suffers no other.
     pub(super) async fn inject(&mut self, machine: u8, fault: Fault) -> Result<()> {
-        if self.faults.contains(&(machine, Fault::PowerCut))
-            || self.faults.contains(&(machine, fault))
-        {
-            return Ok(());
-        }
-        self.faults.push((machine, fault));
-        let cluster = &mut self.cluster;
-        match fault {
-            Fault::PowerCut => cluster.lose_power(&[machine]).await,
-            Fault::CutOff => cluster.network.isolate(machine),
-            Fault::Frozen => cluster.pause_machine(machine),
-            Fault::FullDisk => cluster.fill_disk(machine, 0),
-            Fault::WrongClock => cluster.set_clock(machine, 3_600),
-            Fault::PartedFrom(other) => cluster.network.part(machine, other),
-            Fault::NoLeader => (1..=3).try_for_each(|one| cluster.network.block_api(one)),
-        }
+        self.faults.inject(&mut self.cluster, machine, fault).await
     }
 
-    /// Ends all faults.
     pub(super) fn repair(&mut self) -> Result<()> {
-        let cluster = &mut self.cluster;
-        cluster.network.heal()?;
-        let mut off = BTreeSet::new();
-        for (machine, fault) in self.faults.drain(..) {
-            match fault {
-                Fault::PowerCut => off.extend([machine]),
-                Fault::Frozen => cluster.resume_machine(machine)?,
-                Fault::FullDisk => cluster.empty_disk(machine)?,
-                Fault::WrongClock => cluster.set_clock(machine, 0)?,
-                Fault::CutOff | Fault::PartedFrom(_) | Fault::NoLeader => {}
-            }
-        }
-        off.into_iter()
-            .try_for_each(|machine| cluster.restore_power(machine))
+        self.faults.repair(&mut self.cluster)
     }
 
     /// Checks the history, and that the database has each write exactly once.

@@ -13,6 +13,10 @@ handle() {
         if [ -n "$number" ]; then set -- rpush numbers "$number"; else set -- lrange numbers 0 -1; fi
         REDISCLI_AUTH=$SECRET timeout 3 redis-cli -e -h "$SERVER" -p "$SERVER_AT" "$@"
         ;;
+    sqlite)
+        [ -n "$number" ] || sql="SELECT * FROM pragma_integrity_check WHERE integrity_check != 'ok'; $sql"
+        sqlite3 -cmd '.timeout 5000' /app/uploads/db "$sql"
+        ;;
     files) if [ -n "$number" ]; then echo "$number" >"/app/uploads/$number"; else cat /app/uploads/*; fi ;;
     esac
 }

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::applications::ServiceView;
+use common::time::Timestamp;
 use integration::{Connection, eventually, lasts};
+use pacemaker_client::tls::wall_clock;
 use serde_json::{Value, json};
 
-use crate::cluster_up::servers::Servers;
+use crate::cluster_up::servers::Computer;
 
 /// The time between two writes of an application during an event.
 const WRITE_INTERVAL: Duration = Duration::from_millis(400);
@@ -27,6 +29,8 @@ pub(super) enum Row {
     Mariadb,
     Redis,
     Sleeper,
+    /// In WAL mode, with a writer that never rests, and a standby.
+    Sqlite,
 }
 
 impl Row {
@@ -35,6 +39,7 @@ impl Row {
         match self {
             Self::Plain | Self::Network | Self::Standby => ("db", "postgres"),
             Self::Files | Self::Sleeper => ("kept", "files"),
+            Self::Sqlite => ("kept", "sqlite"),
             Self::Image => ("image-volumes", "volume"),
             Self::Mariadb => ("db", "mysql"),
             Self::Redis => ("db", "redis"),
@@ -46,7 +51,7 @@ impl Row {
         let mut web = json!({ "name": "web", "hostnames": [format!("{name}.test")], "stop": { "signal": "KILL" } });
         let (mut plugin, mut parameters) = ("shell", json!({ "launch_command": "sh start" }));
         match self.storage() {
-            (_, "files") => manifest["application"]["keep"] = json!(["uploads"]),
+            (_, "files" | "sqlite") => manifest["application"]["keep"] = json!(["uploads"]),
             (_, "volume") => {
                 (plugin, parameters) = ("image", json!({ "build": {}, "volumes": ["/srv"] }));
             }
@@ -59,6 +64,7 @@ impl Row {
             Self::Network => web["port"] = 8080.into(),
             Self::Standby => manifest["services"][0]["standby"] = true.into(),
             Self::Sleeper => web["sleep"] = "5s".into(),
+            Self::Sqlite => manifest["application"]["standby"] = true.into(),
             Self::Plain | Self::Files | Self::Image | Self::Mariadb | Self::Redis => {}
         }
         web["runtime"] = json!({ "plugin": format!("paasmaker.runtime.{plugin}"), "version": 1, "parameters": parameters });
@@ -68,26 +74,34 @@ impl Row {
 }
 
 /// A deployed application.
-pub(super) struct Counter<'a> {
-    pub(super) servers: &'a Servers,
+pub(super) struct Counter {
+    pub(super) computer: Computer,
     pub(super) row: Row,
     pub(super) name: String,
     /// The application and its service, as commands take them.
     pub(super) target: String,
     pub(super) router: Cell<SocketAddr>,
     pub(super) acknowledged: RefCell<BTreeSet<u32>>,
+    /// The acknowledged numbers that the last takeover has given up.
+    pub(super) lost: RefCell<BTreeSet<u32>>,
+    /// When each number was acknowledged.
+    times: RefCell<Vec<(Timestamp, u32)>>,
     last: Cell<u32>,
 }
 
-impl<'a> Counter<'a> {
-    pub(super) async fn deploy(servers: &'a Servers, row: Row, suffix: &str) -> Result<Self> {
+impl Counter {
+    pub(super) async fn deploy(
+        (computer, router): (&Computer, SocketAddr),
+        row: Row,
+        suffix: &str,
+    ) -> Result<Self> {
         let (name, (service, store)) = (format!("{row:?}{suffix}").to_lowercase(), row.storage());
-        let project = servers.directory().join(&name);
+        let project = computer.0.join(&name);
         fs::create_dir_all(project.join("cgi-bin"))?;
         for (file, text) in [
             ("manifest.yml", row.manifest(&name).to_string().as_str()),
             ("store", store),
-            ("start", "exec busybox httpd -f -p $PORT"),
+            ("start", include_str!("start.sh")),
             ("cgi-bin/numbers", include_str!("numbers.sh")),
             (
                 "prepare",
@@ -100,25 +114,27 @@ impl<'a> Counter<'a> {
         ] {
             fs::write(project.join(file), text)?;
         }
-        servers
+        computer
             .run(&format!(
                 "cd {name}; chmod +x cgi-bin/*; bash prepare; pm deploy"
             ))
             .await?;
         Ok(Self {
-            servers,
+            computer: computer.clone(),
             row,
             target: format!("{name} {service}"),
             name,
-            router: servers.port(1, 80).into(),
+            router: router.into(),
             acknowledged: RefCell::default(),
+            lost: RefCell::default(),
+            times: RefCell::default(),
             last: Cell::default(),
         })
     }
 
     /// Runs a verb of `pm service` on its service.
     pub(super) async fn service(&self, verb: &str) -> Result<String> {
-        self.servers
+        self.computer
             .run(&format!("pm service {verb} {}", self.target))
             .await
     }
@@ -160,7 +176,24 @@ impl<'a> Counter<'a> {
         let number = self.last.get();
         self.request(&number.to_string()).await?;
         self.acknowledged.borrow_mut().insert(number);
+        self.times.borrow_mut().push((wall_clock(), number));
         Ok(number)
+    }
+
+    /// The last number that was acknowledged before a time.
+    pub(super) fn last_before(&self, time: Timestamp) -> u32 {
+        let times = self.times.borrow();
+        let last = times.iter().rfind(|(at, _)| *at < time);
+        last.map_or(0, |(_, number)| *number)
+    }
+
+    /// Waits until its asynchronous standby has all writes so far.
+    pub(super) async fn await_copy(&self) -> Result<()> {
+        let now = Some(wall_clock());
+        self.until("its standby has a new copy", |service| {
+            service.standby.as_ref().is_some_and(|one| one.at > now)
+        })
+        .await
     }
 
     /// Stores another number, and returns it.
@@ -210,16 +243,20 @@ impl<'a> Counter<'a> {
 }
 
 /// Runs the command in a message that begins with these words. If that wants a confirmation, runs the one it prints.
-pub(super) async fn run_suggested(servers: &Servers, message: &str, words: &str) -> Result<String> {
+pub(super) async fn run_suggested(
+    computer: &Computer,
+    message: &str,
+    words: &str,
+) -> Result<String> {
     let command = |text: &str| {
         let rest = text.find(words).and_then(|start| text.get(start..));
         rest.and_then(|rest| rest.split(['`', '\n']).next())
             .map(str::to_owned)
             .with_context(|| format!("`{words}` is missing in:\n{text}"))
     };
-    let first = servers.try_run(&command(message)?).await?;
+    let first = computer.try_run(&command(message)?).await?;
     if first.code == Some(0) {
         return Ok(first.stderr + &first.stdout);
     }
-    servers.run(&command(&first.stderr)?).await
+    computer.run(&command(&first.stderr)?).await
 }

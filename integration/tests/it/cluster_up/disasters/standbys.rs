@@ -1,0 +1,208 @@
+//! Applications with asynchronous standbys go through the faults of either machine, under writes and in the middle of a
+//! copy. These machines have disks that lose what was not flushed, and that can fill up.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::applications::ServiceView;
+use futures_util::future::join_all;
+use integration::{NamespaceCluster, eventually, lasts, pm_program};
+use testing::{need, require};
+
+use super::rows::{Counter, Row, run_suggested};
+use super::{for_all, move_through};
+use crate::cluster::THREE;
+use crate::cluster::faults::{Fault, Faults};
+use crate::cluster_up::ensure_contains;
+use crate::cluster_up::servers::Computer;
+
+/// Room for all rows, their copies and the rescued files, above the reserve.
+const MEBIBYTES: u64 = 5_120;
+/// Rewrites a file that takes a while to copy.
+const BALLAST: &str = "pm run sqlite -- sh -c 'head -c 60M /dev/urandom 1<>uploads/ballast'";
+
+/// The machine that suffers a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Victim {
+    Primary,
+    Standby,
+}
+
+#[tokio::test]
+async fn sqlite_survives_the_loss_of_its_machine() -> Result<()> {
+    run(&[Row::Sqlite], &[(Victim::Primary, Fault::PowerCut)]).await
+}
+
+#[tokio::test]
+async fn soak_every_copy_is_intact_after_each_fault_of_either_machine() -> Result<()> {
+    require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH]);
+    let rows = [
+        Row::Sqlite,
+        Row::Files,
+        Row::Image,
+        Row::Mariadb,
+        Row::Redis,
+    ];
+    let faults = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk].into_iter();
+    let events = faults.flat_map(|fault| [(Victim::Primary, fault), (Victim::Standby, fault)]);
+    run(&rows, &events.collect::<Vec<_>>()).await
+}
+
+/// The first row is SQLite. Machine 1 only routes, so the data is on the other two.
+async fn run(rows: &[Row], events: &[(Victim, Fault)]) -> Result<()> {
+    require(&[need::BUSYBOX, need::SQLITE]);
+    let mut cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
+    let computer = computer_of(&cluster)?;
+    computer.run("pm node drain 1").await?;
+    let mut all = Vec::new();
+    for row in rows {
+        all.push(Counter::deploy((&computer, cluster.router(1)), *row, "").await?);
+    }
+    let mut machines = [2, 3];
+    let first = u8::try_from(cluster.node(2)?.0)?;
+    computer.run(BALLAST).await?;
+    for_all(&all, async |one| {
+        one.write().await?;
+        move_through(one, &[first]).await?;
+        ensure_contains(&one.service("standby").await?, &["has all writes before"])
+    })
+    .await?;
+
+    for event in events {
+        let started = Instant::now();
+        let outcome = lose_primary(&mut cluster, &all, machines, *event).await;
+        outcome.with_context(|| format!("{event:?}"))?;
+        println!(
+            "{event:?}: all copies were intact after {:.0?}",
+            started.elapsed()
+        );
+        machines.reverse();
+    }
+    cluster.mark_passed();
+    Ok(())
+}
+
+fn computer_of(cluster: &NamespaceCluster) -> Result<Computer> {
+    let home = cluster.directory().join("computer");
+    fs::create_dir_all(home.join("bin"))?;
+    symlink(pm_program()?, home.join("bin/pm"))?;
+    symlink(cluster.logins(), home.join(".config"))?;
+    fs::copy("/etc/hosts", home.join("hosts"))?;
+    Ok(Computer(home))
+}
+
+/// Interrupts a round with a fault. The primary is then lost in any case, so that the copy is put to the test.
+async fn lose_primary(
+    cluster: &mut NamespaceCluster,
+    all: &[Counter],
+    [primary, standby]: [u8; 2],
+    (victim, fault): (Victim, Fault),
+) -> Result<()> {
+    let (mut of_primary, mut of_standby) = (Faults::default(), Faults::default());
+    for_all(all, async |one| one.while_writing(one.await_copy()).await).await?;
+    let interruption = async {
+        all[0].computer.run(BALLAST).await?;
+        await_round(cluster, standby).await?;
+        match victim {
+            Victim::Primary => of_primary.inject(cluster, primary, fault).await?,
+            Victim::Standby => of_standby.inject(cluster, standby, fault).await?,
+        }
+        all[0].until("a round has failed", has_trouble).await
+    };
+    while_all_write(all, interruption).await?;
+    if victim == Victim::Standby || fault == Fault::FullDisk {
+        of_primary.inject(cluster, primary, Fault::PowerCut).await?;
+        of_standby.repair(cluster)?;
+    }
+
+    for_all(all, take_over).await?;
+
+    of_primary.repair(cluster)?;
+    for_all(all, async |one| {
+        one.until("the old machine is the standby", |service| {
+            service.standby.as_ref().is_some_and(|one| one.at.is_some())
+        })
+        .await?;
+        one.has_all_up_to(u32::MAX).await?;
+        check_rescue(one).await
+    })
+    .await
+}
+
+fn has_trouble(service: &ServiceView) -> bool {
+    let standby = service.standby.as_ref();
+    standby.is_some_and(|one| one.trouble.is_some())
+}
+
+async fn while_all_write<T>(all: &[Counter], event: impl Future<Output = T>) -> T {
+    let writers = all
+        .iter()
+        .map(|one| one.while_writing(std::future::pending::<()>()));
+    tokio::select! {
+        outcome = event => outcome,
+        _ = join_all(writers) => unreachable!("they write until the event ends"),
+    }
+}
+
+/// Waits until a machine has received a part of the ballast.
+async fn await_round(cluster: &NamespaceCluster, machine: u8) -> Result<()> {
+    let data = cluster.agent_data_dir(machine).join("heart/data");
+    eventually("a round is in progress", async || {
+        let applications = fs::read_dir(&data).ok()?.flatten();
+        let copies = applications.flat_map(|one| fs::read_dir(one.path().join("@replaced")));
+        let changes = copies.flatten().flatten();
+        let mut changes = changes.flat_map(|copy| copy.path().join("changes.partial").metadata());
+        changes.any(|one| one.len() > 20 << 20).then_some(())
+    })
+    .await
+}
+
+/// Runs the command that the cluster suggests, and checks the copy against the time that it claims.
+async fn take_over(one: &Counter) -> Result<()> {
+    let words = format!("pm service takeover {}", one.target);
+    let advice = eventually("the cluster suggests a takeover", async || {
+        lasts(Duration::from_secs(1)).await;
+        let status = one.computer.try_run("pm cluster status").await.ok()?;
+        Some(status.stdout).filter(|status| status.contains(&words))
+    })
+    .await?;
+    let service: ServiceView = serde_json::from_str(&one.service("show --format json").await?)?;
+    let claimed = service.standby.and_then(|one| one.at).context("a copy")?;
+
+    let output = run_suggested(&one.computer, &advice, &words).await?;
+
+    ensure_contains(&output, &["until that machine is off", "is on node"])?;
+    let last = one.last_before(claimed);
+    ensure!(last > 0, "nothing was written before {claimed}");
+    let stored = one.has_all_up_to(last).await?;
+    let lost = one.acknowledged.replace(stored.clone());
+    one.lost.replace(&lost - &stored);
+    Ok(())
+}
+
+/// Checks that the numbers which only the old machine had are in a backup, by swapping it in and out.
+async fn check_rescue(one: &Counter) -> Result<()> {
+    let output = one.service("show").await?;
+    let live = one.acknowledged.replace(one.lost.take());
+    let service: ServiceView = serde_json::from_str(&one.service("show --format json").await?)?;
+    let mut copies = service.backups.iter().filter_map(|one| one.copy.as_ref());
+    let swap = match copies.next() {
+        Some(copy) => format!("`pm service restore {} --swap {}`", one.target, copy.name),
+        None => output,
+    };
+
+    let swapped = run_suggested(&one.computer, &swap, "pm service restore").await?;
+
+    // A power cut takes files that were not flushed, and Redis flushes once a second.
+    let last = if [Row::Files, Row::Redis].contains(&one.row) {
+        0
+    } else {
+        u32::MAX
+    };
+    one.has_all_up_to(last).await.context("the rescued data")?;
+    one.acknowledged.replace(live);
+    run_suggested(&one.computer, &swapped, "pm service restore").await?;
+    one.has_all_up_to(u32::MAX).await.map(drop)
+}

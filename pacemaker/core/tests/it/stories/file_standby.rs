@@ -1,0 +1,292 @@
+//! The asynchronous standby of files, and its takeover. The tests play the leader's part.
+
+use std::collections::BTreeMap;
+
+use common::application::VersionSpec;
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::instance::InstanceState;
+use common::node::Role;
+use common::time::Span;
+use pacemaker_core::command::{
+    Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordRescue, RegisterNode,
+    Rejection, RemoveNode, SetStandby, StepFileStandby, TakeOver,
+};
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::replication::FileStandby;
+use pacemaker_core::services::{BackupTask, FileStandbyStep};
+
+use super::files::{deploy_spec, with_files};
+use super::nodes::{reconnect, silence};
+use crate::generators::node;
+use crate::world::World;
+
+const HELLO: ApplicationId = ApplicationId(1);
+const PRIMARY: NodeId = NodeId(1);
+const STANDBY: NodeId = NodeId(2);
+
+fn uploads() -> ServiceName {
+    ServiceName::parse("uploads").unwrap()
+}
+
+fn record(world: &World) -> FileStandby {
+    (*world.state.applications()[&HELLO].file_standby).clone()
+}
+
+fn step(world: &mut World, step: FileStandbyStep) -> Result<(), Rejection> {
+    let application = HELLO;
+    let command = Command::StepFileStandby(StepFileStandby { application, step });
+    world.apply(&command).map(drop)
+}
+
+fn copy_to(world: &mut World, node: NodeId) {
+    step(world, FileStandbyStep::Place(node)).unwrap();
+    let copied = FileStandbyStep::Copied(record(world).target.unwrap(), world.now);
+    step(world, copied).unwrap();
+}
+
+/// An application on node 1 with a complete copy on node 2.
+fn with_standby(seed: u64) -> World {
+    let mut world = World::new(seed, 3);
+    let spec = VersionSpec {
+        standby: true,
+        ..with_files()
+    };
+    let job = deploy_spec(&mut world, &spec);
+    world.finish(job);
+    copy_to(&mut world, STANDBY);
+    world
+}
+
+fn lose_primary(world: &mut World) {
+    silence(world, PRIMARY);
+    world.eventually("it is missed", 10_000, |world| {
+        world.state.is_silent(PRIMARY)
+    });
+    world.run_for(2_000);
+}
+
+/// Its router comes first: a takeover cuts the requests that it still sends to the old instances.
+fn bring_back(world: &mut World) {
+    world.routers.get_mut(&PRIMARY).unwrap().is_connected = true;
+    world.run_for(5_000);
+    reconnect(world, PRIMARY);
+}
+
+fn take_over(world: &mut World) -> Result<(), Rejection> {
+    let command = Command::TakeOver(TakeOver {
+        application: HELLO,
+        service: uploads(),
+    });
+    world.apply(&command).map(drop)
+}
+
+fn end_step(world: &mut World, outcome: Result<(), &str>) {
+    let due = world.state.wanted_backups().pop().unwrap();
+    let result = RecordBackup::of(&due, outcome.map(|()| None).map_err(str::to_owned));
+    world.apply(&Command::RecordBackup(result)).unwrap();
+}
+
+fn await_running_on(world: &mut World, node: NodeId) {
+    world.eventually("both types run", 30_000, |world| {
+        let all = world.state.instances().values();
+        let running =
+            all.filter(|one| one.node == node && one.seen.state == InstanceState::Running);
+        running.filter(|one| one.assigned).count() == 2
+    });
+}
+
+fn move_to(world: &mut World, node: NodeId) -> Result<(), Rejection> {
+    let command = Command::MoveFiles(MoveFiles {
+        application: HELLO,
+        service: uploads(),
+        node,
+    });
+    world.apply(&command).map(drop)
+}
+
+#[test]
+fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
+    let mut world = with_standby(1);
+    let refusal = take_over(&mut world).unwrap_err().message;
+    assert!(
+        refusal.contains("pm service move hello uploads"),
+        "{refusal}"
+    );
+    lose_primary(&mut world);
+    world.run_for(20_000);
+    let alerts = world.state.alerts(world.now);
+    let mut texts = alerts.iter().map(|alert| &alert.notification.text);
+    assert!(
+        texts
+            .any(|text| text.contains("s old")
+                && text.contains("`pm service takeover hello uploads`"))
+    );
+
+    take_over(&mut world).unwrap();
+    assert!(
+        !world
+            .state
+            .has_reached_all_nodes(world.state.applied(), &world.reports)
+    );
+    world.run_for(2_000);
+    assert!(
+        world
+            .state
+            .has_reached_all_nodes(world.state.applied(), &world.reports)
+    );
+    end_step(&mut world, Ok(()));
+    await_running_on(&mut world, STANDBY);
+    end_step(&mut world, Ok(()));
+
+    assert_eq!(world.state.due_rescue(HELLO, PRIMARY), None);
+    bring_back(&mut world);
+    world.eventually("its old instances are gone", 30_000, |world| {
+        world.state.due_rescue(HELLO, PRIMARY).is_some()
+    });
+    assert!(move_to(&mut world, PRIMARY).is_err());
+    assert!(step(&mut world, FileStandbyStep::Place(PRIMARY)).is_err());
+    let rescue = RecordRescue {
+        application: HELLO,
+        from: PRIMARY,
+        to: STANDBY,
+        sizes: BTreeMap::from([(uploads(), 7)]),
+    };
+    world.apply(&Command::RecordRescue(rescue)).unwrap();
+    let kept = &world.state.applications()[&HELLO].backups[&uploads()].kept;
+    assert!(
+        kept[0].expires.is_some() && kept[0].copy.is_some(),
+        "{kept:?}"
+    );
+    copy_to(&mut world, PRIMARY);
+}
+
+#[test]
+fn failed_takeover_keeps_the_copy_and_the_old_machine_continues_when_it_is_back() {
+    let mut world = with_standby(2);
+    let before = record(&world);
+    lose_primary(&mut world);
+
+    take_over(&mut world).unwrap();
+    end_step(&mut world, Err("the disk is full"));
+    bring_back(&mut world);
+
+    await_running_on(&mut world, PRIMARY);
+    assert_eq!(record(&world), before);
+}
+
+#[test]
+fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
+    let mut world = with_standby(3);
+    let order = |task| {
+        let (application, service) = (HELLO, uploads());
+        Command::OrderBackup(OrderBackup {
+            application,
+            service,
+            task,
+            of: None,
+        })
+    };
+    world.apply(&order(BackupTask::Make)).unwrap();
+    let (due, content) = (
+        world.state.wanted_backups().pop().unwrap(),
+        world.upload("backup"),
+    );
+    let made = RecordBackup::of(&due, Ok(Some((content, BackupLocation::Pacemakers))));
+    world.apply(&Command::RecordBackup(made)).unwrap();
+    lose_primary(&mut world);
+    let removal = RemoveNode {
+        node: PRIMARY,
+        loses_data: true,
+    };
+    world.apply(&Command::RemoveNode(removal)).unwrap();
+
+    let refusal = world.apply(&order(BackupTask::Restore(None))).unwrap_err();
+    take_over(&mut world).unwrap();
+    end_step(&mut world, Ok(()));
+
+    assert!(refusal.message.contains("pm service takeover"), "{refusal}");
+    await_running_on(&mut world, STANDBY);
+    assert_eq!(world.state.problems_of_data(), [""; 0]);
+}
+
+#[test]
+fn complete_copy_stays_until_another_node_has_one() {
+    let mut world = with_standby(4);
+    let deleted = |world: &World| {
+        world
+            .state
+            .assignment(STANDBY, 1)
+            .unwrap()
+            .deleted_directories
+            .len()
+    };
+
+    step(&mut world, FileStandbyStep::Place(NodeId(3))).unwrap();
+    assert_eq!(record(&world).complete.unwrap().0.node, STANDBY);
+    assert_eq!(deleted(&world), 0);
+    copy_to(&mut world, NodeId(3));
+
+    assert_eq!(deleted(&world), 1);
+}
+
+#[test]
+fn copy_that_is_over_a_minute_old_is_a_problem_with_its_reason() {
+    let mut world = with_standby(5);
+    step(&mut world, FileStandbyStep::Failed("no room".to_owned())).unwrap();
+
+    let problems = |seconds| {
+        world
+            .state
+            .problems_of_file_standbys(world.now.after(Span::seconds(seconds)))
+    };
+
+    assert_eq!(problems(50), [""; 0]);
+    assert!(
+        problems(70)[0].ends_with("old: no room."),
+        "{:?}",
+        problems(70)
+    );
+}
+
+#[test]
+fn standby_prefers_another_zone() {
+    let mut world = World::new(6, 3);
+    for (number, zone) in [(1, "a"), (2, "a"), (3, "b")] {
+        let mut description = node(number, &[Role::Heart, Role::Router]);
+        description.zone = Some(zone.parse().unwrap());
+        world
+            .apply(&Command::RegisterNode(RegisterNode { description }))
+            .unwrap();
+    }
+    let job = deploy_spec(&mut world, &with_files());
+    world.finish(job);
+
+    let wanted = SetStandby {
+        application: HELLO,
+        service: uploads(),
+        is_wanted: true,
+    };
+    world.apply(&Command::SetStandby(wanted)).unwrap();
+
+    assert_eq!(world.state.nodes_for_files(HELLO), [NodeId(3), NodeId(2)]);
+}
+
+#[test]
+fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
+    let mut world = with_standby(7);
+    copy_to(&mut world, NodeId(3));
+    let number = record(&world).target.unwrap().number;
+    world
+        .apply(&Command::DrainNode(DrainNode { node: PRIMARY }))
+        .unwrap();
+    assert!(world.state.is_moving_data_from(PRIMARY));
+
+    let node = world.state.nodes_for_files(HELLO)[0];
+    move_to(&mut world, node).unwrap();
+
+    let moves = world.state.wanted_backups()[0].order.moves.unwrap();
+    assert_eq!((moves.to, moves.standby), (NodeId(3), Some(number)));
+    assert!(world.state.active_standby(HELLO).is_none());
+    end_step(&mut world, Ok(()));
+    assert_eq!(record(&world).copies().count(), 0);
+}
