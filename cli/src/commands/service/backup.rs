@@ -240,6 +240,17 @@ pub(super) async fn show_job(
     }
 }
 
+/// Shows the job of an order, and waits until that is done.
+pub(super) async fn complete(
+    connection: &Connection,
+    names: ServiceRef<'_>,
+    accepted: OrderAccepted,
+    action: &str,
+) -> CommandResult<ServiceView> {
+    show_job(connection, accepted.job, action).await?;
+    follow(connection, names, accepted, action).await
+}
+
 /// Waits until a task is done. It continues even if this command is interrupted.
 pub(crate) async fn follow(
     connection: &Connection,

@@ -5,7 +5,7 @@ use common::api::services::{MOVE, MoveRequest};
 use common::manifest::service::POSTGRES;
 use serde_json::json;
 
-use super::backup::{ServiceRef, follow, show_job};
+use super::backup::{ServiceRef, complete};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::CommandResult;
@@ -54,14 +54,8 @@ pub(super) async fn run(connection: &Connection, arguments: &MoveArguments) -> C
     let names = (application.id, name.clone());
     let body = MoveRequest { node: to };
     let accepted = connection.change(&MOVE, names, &body, &action).await?;
-    show_job(connection, accepted.job, &action).await?;
-    follow(
-        connection,
-        ServiceRef::new(application.id, name),
-        accepted,
-        &action,
-    )
-    .await?;
+    let service = ServiceRef::new(application.id, name);
+    complete(connection, service, accepted, &action).await?;
     connection.print(&json!({ "node": to }), |_| {
         format!("Moved `{name}` to node {to}.")
     })

@@ -5,7 +5,7 @@ use common::api::applications::{ApplicationView, ServiceView};
 use common::api::standby::TAKE_OVER;
 use serde_json::json;
 
-use super::backup::{ServiceRef, follow, show_job};
+use super::backup::{ServiceRef, complete};
 use super::{ServiceTarget, choose};
 use crate::connection::Connection;
 use crate::error::CommandResult;
@@ -46,14 +46,8 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
     for ServiceView { name, .. } in &services {
         let names = (application.id, name.clone());
         let accepted = connection.change(&TAKE_OVER, names, &(), &action).await?;
-        show_job(connection, accepted.job, &action).await?;
-        follow(
-            connection,
-            ServiceRef::new(application.id, name),
-            accepted,
-            &action,
-        )
-        .await?;
+        let service = ServiceRef::new(application.id, name);
+        complete(connection, service, accepted, &action).await?;
     }
     let standbys = services
         .iter()

@@ -1,6 +1,8 @@
 //! Redis.
 
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::Command;
 use std::{fs, io};
 
@@ -26,6 +28,7 @@ const DEFAULT: &str = "user default ";
 
 fn command(settings: &ServerSettings) -> io::Result<Command> {
     let data = settings.directory("redis", |data| fs::create_dir(data))?;
+    trim_logs(&data.join("appendonlydir"))?;
     let mut command = Command::new(&settings.program);
     // The program behaves differently depending on its name.
     command.arg0("redis-server");
@@ -52,6 +55,28 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     Ok(command)
 }
 
+/// Cuts off the zeros that a power cut can leave at the end of a log, in place of the last second's writes. Redis
+/// accepts a log that ends anywhere, but refuses to start with these.
+fn trim_logs(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory).into_iter().flatten() {
+        let path = entry?.path();
+        if !path.to_string_lossy().ends_with(".incr.aof") {
+            continue;
+        }
+        let file = fs::File::options().read(true).write(true).open(path)?;
+        let (mut length, mut last) = (file.metadata()?.len(), [0]);
+        while let Some(offset) = length.checked_sub(1) {
+            file.read_exact_at(&mut last, offset)?;
+            if last != [0] {
+                break;
+            }
+            length = offset;
+        }
+        file.set_len(length)?;
+    }
+    Ok(())
+}
+
 /// The stored accounts, with this password added to the default one. Without such a file, Redis would accept everyone.
 fn with_administrator(stored: &str, password: &Secret) -> String {
     let password = format!("#{}", Digest::of(password.reveal().as_bytes()));
@@ -67,6 +92,20 @@ fn with_administrator(stored: &str, password: &Secret) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn zeros_from_a_power_cut_are_cut_off_the_log_only() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = ["a.1.incr.aof", "a.1.base.rdb"].map(|name| directory.path().join(name));
+        for path in &paths {
+            fs::write(path, "a\0b\r\n\0\0\0").unwrap();
+        }
+
+        trim_logs(directory.path()).unwrap();
+
+        let contents = paths.map(|path| fs::read_to_string(path).unwrap());
+        assert_eq!(contents, ["a\0b\r\n", "a\0b\r\n\0\0\0"]);
+    }
 
     #[test]
     fn administrator_password_is_added_to_any_existing_acl() {

@@ -334,8 +334,8 @@ impl RecordBackup {
         let must_run = change.state.protocol >= ProtocolVersion::THIRD && !moves.has_arrived;
         if must_run && matches!(self.outcome, Ok(None)) {
             if change.state.protocol >= ProtocolVersion::FOURTH {
-                change.rebind_files(id, moves.to, |wanted| wanted.stage = None);
                 change.record_arrival(id, moves);
+                change.rebind_files(id, moves.to, |wanted| wanted.stage = None);
             }
             if let Some(application) = change.application(id) {
                 application.is_held = false;

@@ -73,7 +73,7 @@ pub(in crate::directory) fn send_move(
     let output = &mut sender.output;
     let mut write_last = |block, bytes: &[u8]| write_block(output, block, bytes);
     sender.tracker.pass(&mut write_last)?;
-    drop(freeze);
+    drop(freeze.and_then(Freeze::end));
     sender.send_names()?;
     let next = sender.tracker.into_index().next;
     write(
