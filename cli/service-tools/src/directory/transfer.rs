@@ -44,7 +44,9 @@ pub(crate) fn run(
             return writeln!(io::stderr(), "{}", frozen.as_millis()).map_err(copy_error);
         }
         ClientTask::Send | ClientTask::Pack => {
-            parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
+            if selector.keep.is_none() {
+                parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
+            }
             if task == ClientTask::Send {
                 moment::send_move(parts, &root, input, output).map_err(copy_error)?;
             } else {

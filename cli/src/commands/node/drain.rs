@@ -101,14 +101,13 @@ fn describe_data(seen: &NodeView, data: &StoredData) -> String {
         service,
         ..
     } = data;
-    if seen.is_moving_data {
-        return format!(
-            "`{service}` of `{application}` is copied to another node, and stops briefly for the last changes"
-        );
-    }
+    let fate = if seen.is_moving_data {
+        "moves with its data if another node can take it; to choose the node"
+    } else {
+        "stays with its data; to move it"
+    };
     format!(
-        "`{service}` of `{application}` stays on node {} with its data; to move it, run `pm service move {} {service} --to NODE`",
-        seen.node.id,
+        "`{service}` of `{application}` {fate}, run `pm service move {} {service} --to NODE`",
         with_workspace(application.as_str(), workspace)
     )
 }
@@ -168,7 +167,7 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
         } else if changed.elapsed() > STALLED_AFTER {
             changed = Instant::now();
             if seen.is_moving_data {
-                connection.inform("data is still on the node: `pm job list` shows its moves");
+                connection.inform("data or standbys are still on the node: `pm job list` shows the moves, and `pm service move` says why one cannot begin");
                 continue;
             }
             connection.inform(&format!(

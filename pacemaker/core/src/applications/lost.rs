@@ -165,7 +165,7 @@ impl State {
             .is_some_and(|one| self.lost_directory(one, service).is_some())
     }
 
-    /// Refuses to replace lost data if no node could take it.
+    /// Refuses to replace lost data if no node could take it, or if a standby has it, which would follow the older data.
     pub(crate) fn check_new_node(
         &self,
         application: &Application,
@@ -174,6 +174,12 @@ impl State {
         let lost = self
             .lost_directory(application, service)
             .map(|(owner, ..)| owner);
+        if let Some(advice) = lost.and_then(|owner| self.describe_last_copy(owner)) {
+            let typed = self.typed(application.id);
+            return Err(RejectionCode::Invalid.with(format!(
+                "{advice}; to give that copy up instead, run `pm service standby {typed} {service} --off` first"
+            )));
+        }
         let unplaced = lost.filter(|owner| {
             owner.data_node.is_some_and(|node| !self.is_node(node))
                 && self.new_node_for(owner).is_none()
@@ -239,7 +245,7 @@ impl State {
         let files = self
             .owner_of_data(data)
             .and_then(|one| self.owner_of_files(one, &data.service).ok());
-        if let Some(advice) = files.and_then(|(owner, _)| self.takeover_advice(owner)) {
+        if let Some(advice) = files.and_then(|(owner, _)| self.describe_last_copy(owner)) {
             return format!("it was on node {node}, which was removed; {advice}");
         }
         let StoredData {
@@ -251,13 +257,10 @@ impl State {
         } = data;
         let restore = format!("pm service restore {application} {service}");
         let workspace = workspace_flag(workspace);
-        let backup = match fallback {
-            None => "there is no backup".to_owned(),
-            Some(copy) if copy.is_stored() => {
-                format!("`{restore}{workspace}` restores {}", copy.dated_name())
-            }
-            Some(copy) => format!("its standby is {}, which cannot run it now", copy.location),
-        };
+        let backup = fallback.as_ref().map_or_else(
+            || "there is no backup".to_owned(),
+            |copy| format!("`{restore}{workspace}` restores {}", copy.dated_name()),
+        );
         let removed = self.removed_nodes.get(&node);
         let name = removed.map_or_else(String::new, |record| {
             format!(" ({})", record.node.description.name)
@@ -298,18 +301,12 @@ impl Transition<'_> {
         let Some((owner, _, _)) = self.state.lost_directory(known, service) else {
             return Ok(());
         };
-        // The standby would follow the older data.
-        if let Some(advice) = self.state.takeover_advice(owner) {
-            let typed = self.state.typed(application);
-            return Err(RejectionCode::Invalid.with(format!(
-                "{advice}; to give that copy up instead, run `pm service standby {typed} {service} --off` first"
-            )));
-        }
         let id = owner.id;
         self.state.check_new_node(known, service)?;
         let Some(removed_node) = owner.data_node.filter(|node| !self.state.is_node(*node)) else {
             return Ok(());
         };
+        self.update_file_standby(id, |record| record.target = None);
         self.reassign_files(id, removed_node);
         // The number is a time in seconds, so that no node has an older directory of this name.
         let number = u32::try_from(self.now().0 / 1000).unwrap_or(u32::MAX);

@@ -85,13 +85,18 @@ impl State {
         })
     }
 
-    /// True while files are leaving a node, or its drain has more that can leave.
+    /// True while files are leaving a node, or its drain has files or standbys that can leave.
     #[must_use]
     pub fn is_moving_data_from(&self, node: NodeId) -> bool {
         self.applications.values().any(|owner| {
             let mut moves = owner.orders().filter_map(|order| order.moves);
+            let standby = self
+                .active_standby(owner.id)
+                .and_then(|(_, one)| one.complete);
+            let has_standby =
+                standby.is_some_and(|(copy, _)| copy.node == node) && self.is_being_emptied(node);
             moves.any(|moves| moves.from == node)
-                || self.drained_node_of(owner) == Some(node)
+                || (has_standby || self.drained_node_of(owner) == Some(node))
                     && !self.nodes_for_files(owner.id).is_empty()
         })
     }

@@ -116,7 +116,9 @@ impl State {
             && owner.current.is_some()
             && owner.lost.is_empty()
             && owner.directory_names().next().is_some()
-            && owner.orders().all(|order| order.moves.is_none());
+            && owner
+                .orders()
+                .all(|order| order.moves.is_none() && !order.is_switching());
         owner
             .data_node
             .filter(|node| is_steady && !self.is_silent(*node))
@@ -149,7 +151,7 @@ impl Transition<'_> {
     }
 
     /// Changes a standby, and tells the nodes to delete the copies that it no longer has, with their indexes.
-    pub(super) fn update_file_standby(
+    pub(crate) fn update_file_standby(
         &mut self,
         id: ApplicationId,
         update: impl FnOnce(&mut FileStandby),

@@ -8,7 +8,7 @@
 
 use common::api::services::{EndedOrder, OrderView};
 use common::id::{ApplicationId, NodeId, ServiceName};
-use common::instance::InstanceState;
+use common::instance::{InstanceGoal, InstanceState};
 use common::job::JobKind;
 use common::manifest::service::servers;
 use common::node::Role;
@@ -21,7 +21,7 @@ use crate::applications::{check_busy, check_idle};
 use crate::instances::{Level, has_no_process, has_reached, keeps_failing};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
-use crate::records::applications::Application;
+use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::{Backup, BackupOrder};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -367,7 +367,12 @@ impl RecordBackup {
             }),
             Ok(None) => {}
             Err(_) if stays || moves.is_takeover => {}
-            Err(_) => change.rebind_files(id, moves.from, |_| {}),
+            Err(_) => {
+                change.rebind_files(id, moves.from, |_| {});
+                if moves.has_arrived && change.state.protocol >= ProtocolVersion::FOURTH {
+                    change.return_to_drained(id, moves.from);
+                }
+            }
         }
         let is_packed = matches!(self.outcome, Ok(Some(_)));
         let has_protocol_3 = change.state.protocol >= ProtocolVersion::THIRD;
@@ -433,6 +438,27 @@ impl Transition<'_> {
         self.unassign_except(id, to);
     }
 
+    /// Gives an application its instances on a drained node back, where the planner would place none.
+    fn return_to_drained(&mut self, id: ApplicationId, node: NodeId) {
+        let application = self.state.applications.get(&id);
+        let current = application.and_then(Application::current_version);
+        let Some(version) = current.filter(|_| self.state.is_draining(node)) else {
+            return;
+        };
+        let (target, quantities) = (
+            VersionTarget {
+                application: id,
+                version: version.number,
+            },
+            version.quantities.clone(),
+        );
+        for (instance_type, quantity) in &quantities {
+            for _ in 0..*quantity {
+                self.add_instance(target, instance_type, node, InstanceGoal::Registered);
+            }
+        }
+    }
+
     /// Removes the instances of an application from all nodes but one.
     pub(super) fn unassign_except(&mut self, id: ApplicationId, to: NodeId) {
         let application = self.state.applications.get(&id);
@@ -447,7 +473,7 @@ impl Transition<'_> {
             if elsewhere.is_some_and(|instance| instance.assigned && instance.node != to) {
                 // There is nothing to drain: the application is stopped, or never ran on this node.
                 self.expose(instance, Exposure::Out);
-                self.set_goal(instance, common::instance::InstanceGoal::Registered, false);
+                self.set_goal(instance, InstanceGoal::Registered, false);
             }
         }
     }

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use common::assignment::TEMPORARY_COPY;
+use common::freeze::FREEZE_LIMIT;
 use common::id::{ApplicationId, NodeId};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordRescue, StepFileStandby};
@@ -71,8 +72,8 @@ impl Duty for FileStandbys {
         };
         let round = async {
             let started = Instant::now();
-            let (step, frozen) = match self.round(rounds, from).await {
-                Ok(copied) => copied,
+            let (step, frozen) = match self.target(rounds).await {
+                Ok(copy) => self.round(rounds, from, copy).await,
                 Err(reason) => (FileStandbyStep::Failed(reason), Duration::ZERO),
             };
             let is_known = |state: &State| {
@@ -106,9 +107,10 @@ impl FileStandbys {
         &self,
         rounds: &mut Rounds,
         from: NodeId,
-    ) -> Result<(FileStandbyStep, Duration), String> {
+        copy: NodeCopy,
+    ) -> (FileStandbyStep, Duration) {
         let (runner, replica) = (&self.0, &self.0.context.replica);
-        let copy = self.target(rounds).await?;
+        let started = Instant::now();
         let ends = FileStream {
             application: rounds.application,
             from,
@@ -129,18 +131,26 @@ impl FileStandbys {
             biased;
             () = replica.wait_for(|state| state.is_silent(copy.node).then_some(())) => Err(StreamFailure {
                 node: copy.node,
-                error: io::Error::other("it does not respond"),
+                error: io::Error::new(io::ErrorKind::NotConnected, "it does not respond"),
             }),
             outcome = stream => outcome,
         };
         match outcome {
             Ok((began, frozen)) => {
                 rounds.failures = 0;
-                Ok((FileStandbyStep::Copied(copy, began), frozen))
+                (FileStandbyStep::Copied(copy, began), frozen)
             }
             Err(failure) => {
                 rounds.failures += u32::from(failure.node == copy.node);
-                Err(io::Error::from(failure).to_string())
+                // A client that fails does not report its freeze, which may have taken all the time.
+                let frozen = match failure.error.kind() {
+                    io::ErrorKind::NotConnected | io::ErrorKind::Interrupted => Duration::ZERO,
+                    _ => started.elapsed().min(FREEZE_LIMIT),
+                };
+                (
+                    FileStandbyStep::Failed(io::Error::from(failure).to_string()),
+                    frozen,
+                )
             }
         }
     }
@@ -196,9 +206,10 @@ impl Duty for Rescues {
                 to,
                 copy: TEMPORARY_COPY,
             };
-            let receive = ["receive", "--keep", &number.to_string()];
+            let number = number.to_string();
+            let [send, receive] = ["send", "receive"].map(|task| [task, "--keep", &number]);
             let reports = runner
-                .stream_files(ends, [&["send"], &receive], AT_ONCE)
+                .stream_files(ends, [&send, &receive], AT_ONCE)
                 .await?;
             let sizes = serde_json::from_str(&reports.receiver)?;
             let command = Command::RecordRescue(RecordRescue {

@@ -34,11 +34,14 @@ impl BackupRunner {
     ) -> io::Result<Option<StoredObject>> {
         let due = attempt.0;
         if moves.has_arrived {
-            self.await_arrival(due.application).await?;
-            if moves.is_takeover {
+            let mut arrival = self.await_arrival(due.application).await;
+            let is_outdated = |state: &State| state.is_old_address_in_use(due.application);
+            if moves.is_takeover && self.context.read(is_outdated) {
                 self.await_users(due.application).await?;
+                // It may have failed only because its database has moved too.
+                arrival = self.await_arrival(due.application).await;
             }
-            return Ok(None);
+            return arrival.map(|()| None);
         }
         if moves.is_takeover {
             return self.take_over(due, moves).await.map(|()| None);
@@ -106,9 +109,9 @@ impl BackupRunner {
         }
     }
 
-    /// Waits until the applications that use a server have its new address.
-    async fn await_users(&self, server: ApplicationId) -> io::Result<()> {
-        let has_followed = |state: &State| (!state.is_old_address_in_use(server)).then_some(());
+    /// Waits until an application, or those that use a server, have the new addresses of servers.
+    async fn await_users(&self, id: ApplicationId) -> io::Result<()> {
+        let has_followed = |state: &State| (!state.is_old_address_in_use(id)).then_some(());
         let followed = self.context.replica.wait_for(has_followed);
         tokio::time::timeout(RELEASE_TIMEOUT, followed).await.map_err(|_| {
             io::Error::other("the standby has taken over, but an application still has the old address: `pm job list` shows why its release has not succeeded")

@@ -64,10 +64,6 @@ impl StoredCopy {
         input: impl BufRead,
         output: impl Write,
     ) -> io::Result<()> {
-        if self.has(INSTALLED) {
-            // The files may be the live ones.
-            self.clear()?;
-        }
         remove_if_present(&self.path(PARTIAL_TREE))?;
         self.drop_arrivals()?;
         match self.receive_changes(input, output) {
@@ -131,6 +127,8 @@ impl StoredCopy {
 
     /// Makes the complete changes part of the copy. Repeating this has the same result.
     fn apply_changes(&self) -> io::Result<()> {
+        // Until now, an installed copy that the cluster never used was the last complete one.
+        remove_if_present(&self.path(INSTALLED))?;
         let by_name = |entry: Entry| (PathBuf::from(&entry.path), entry);
         let mut names: BTreeMap<_, _> = self.entries()?.into_iter().map(by_name).collect();
         let mut changes = BufReader::new(File::open(self.path(CHANGES))?);

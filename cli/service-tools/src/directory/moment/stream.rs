@@ -91,11 +91,19 @@ pub(in crate::directory) fn send_round(
     output: impl Write,
 ) -> io::Result<Duration> {
     let mut sender = Sender::new(parts, indexes, &mut input, output)?;
-    let frozen = match sender.catch_up()? {
-        None => Duration::ZERO,
-        Some(last_pass) => sender.freeze(last_pass)?,
+    let last_pass = sender.catch_up()?;
+    // A kept file whose link was replaced changes elsewhere, and only a freeze saves it as of one moment.
+    let can_freeze = std::env::var_os(SOCKET_VARIABLE).is_some();
+    let frozen = match (can_freeze && sender.tracker.has_changed(), last_pass) {
+        (true, _) => sender.freeze(last_pass.unwrap_or_default())?,
+        (false, None) => Duration::ZERO,
+        (false, Some(_)) => {
+            let reason = "they keep changing, and only a node with sandboxes can freeze them";
+            return Err(io::Error::other(reason));
+        }
     };
-    let has_changed = sender.send_names()? || sender.tracker.has_written();
+    sender.send_names()?;
+    let has_changed = sender.tracker.has_changed();
     let (base, has_read) = (sender.base.map(|(id, _)| id), sender.tracker.has_read());
     let index = sender.tracker.into_index();
     let id = base.filter(|_| !has_changed).unwrap_or_else(new_id);
@@ -150,10 +158,6 @@ impl<W: Write> Sender<W> {
 
     /// Makes the last pass of a round, unless the one before shows that it would only pause the application in vain.
     fn freeze(&mut self, last_pass: Duration) -> io::Result<Duration> {
-        if std::env::var_os(SOCKET_VARIABLE).is_none() {
-            let reason = "they keep changing, and only a node with sandboxes can freeze them";
-            return Err(io::Error::other(reason));
-        }
         if last_pass > FREEZE_LIMIT {
             return Err(freeze_too_short());
         }
@@ -165,21 +169,19 @@ impl<W: Write> Sender<W> {
         frozen.ok_or_else(freeze_too_short)
     }
 
-    /// Sends the names that differ from the receiver's. Returns true if there are any.
-    fn send_names(&mut self) -> io::Result<bool> {
+    /// Sends the names that differ from the receiver's.
+    fn send_names(&mut self) -> io::Result<()> {
         let base = self.base.iter().flat_map(|(_, entries)| entries);
         let mut old: HashMap<&OsString, &Entry> = base.map(|one| (&one.path, one)).collect();
-        let mut has_changed = false;
         for entry in self.tracker.entries() {
             if old.remove(&entry.path) != Some(entry) {
-                has_changed = true;
                 write(&mut self.output, &Message::Entry(entry.clone()))?;
             }
         }
         for path in old.keys() {
             write(&mut self.output, &Message::Removed((*path).clone()))?;
         }
-        Ok(has_changed || !old.is_empty())
+        Ok(())
     }
 }
 

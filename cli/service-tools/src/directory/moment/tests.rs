@@ -242,3 +242,21 @@ fn repeated_takeover_leaves_the_live_files_alone() {
     standby.round();
     assert_eq!(standby.list("other"), written);
 }
+
+#[test]
+fn copy_that_was_installed_in_vain_counts_until_the_next_is_complete() {
+    let standby = Standby::of("echo old >file");
+    standby.round();
+    let installed = standby.take_over();
+    standby.change("echo new >file");
+
+    let sent = standby.send();
+    standby
+        .open()
+        .receive(&sent[..sent.len() - 1], io::sink())
+        .unwrap_err();
+    assert_eq!(standby.take_over(), installed);
+    standby.round();
+
+    assert_eq!(standby.take_over(), standby.list("live"));
+}

@@ -44,6 +44,7 @@ pub(super) struct Tracker {
     /// The number of files that were read, and of blocks that were passed on.
     reads: u64,
     writes: u64,
+    has_changed: bool,
     /// Change times before this second are proof.
     flushed: i64,
     /// True if the disk is flushed before the next file is read. A pass that reads nothing needs no flush.
@@ -89,6 +90,7 @@ impl Tracker {
             pass: 0,
             reads: 0,
             writes: 0,
+            has_changed: false,
             flushed: i64::MIN,
             is_flush_due: false,
             started: Instant::now(),
@@ -106,9 +108,9 @@ impl Tracker {
         self.reads > 0
     }
 
-    /// True if any block was passed on.
-    pub(super) const fn has_written(&self) -> bool {
-        self.writes > 0
+    /// True if any pass has found a change.
+    pub(super) const fn has_changed(&self) -> bool {
+        self.has_changed
     }
 
     /// The content of the copy once its files have their sizes, and those without a name are deleted.
@@ -187,7 +189,9 @@ impl Tracker {
             }
         }
         let before = std::mem::replace(&mut self.index.entries, entries);
-        Ok(self.writes != writes || before != self.index.entries)
+        let has_changed = self.writes != writes || before != self.index.entries;
+        self.has_changed |= has_changed;
+        Ok(has_changed)
     }
 
     /// Begins to track a file. If it has replaced a large one, it takes over that one's blocks, because programs save

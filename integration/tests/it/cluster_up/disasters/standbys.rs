@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use common::api::applications::ServiceView;
 use futures_util::future::join_all;
 use integration::{NamespaceCluster, eventually, lasts, pm_program};
+use pacemaker_client::tls::wall_clock;
 use testing::{need, require};
 
 use super::rows::{Counter, Row, run_suggested};
@@ -109,7 +110,13 @@ async fn lose_primary(
             Victim::Primary => of_primary.inject(cluster, primary, fault).await?,
             Victim::Standby => of_standby.inject(cluster, standby, fault).await?,
         }
-        all[0].until("a round has failed", has_trouble).await
+        // The reserve of a full disk may be enough for a sender.
+        let now = Some(wall_clock());
+        let has_ended = |service: &ServiceView| {
+            let standby = service.standby.as_ref();
+            standby.is_some_and(|one| one.trouble.is_some() || one.at > now)
+        };
+        all[0].until("the round has ended", has_ended).await
     };
     while_all_write(all, interruption).await?;
     if victim == Victim::Standby || fault == Fault::FullDisk {
@@ -129,11 +136,6 @@ async fn lose_primary(
         check_rescue(one).await
     })
     .await
-}
-
-fn has_trouble(service: &ServiceView) -> bool {
-    let standby = service.standby.as_ref();
-    standby.is_some_and(|one| one.trouble.is_some())
 }
 
 async fn while_all_write<T>(all: &[Counter], event: impl Future<Output = T>) -> T {

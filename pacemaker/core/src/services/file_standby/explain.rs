@@ -57,7 +57,6 @@ impl State {
                 "`pm service restore {server} {directory} --backup {number}` swaps the live data with the server's earlier files"
             ))
         }));
-        let advice = self.takeover_advice(owner);
         Some(StandbyView {
             primary,
             node: record
@@ -67,9 +66,11 @@ impl State {
                 .map(|copy| copy.node),
             is_in_sync: false,
             at: record.complete.map(|(_, at)| at),
-            awaits_takeover: advice.is_some(),
+            awaits_takeover: self.check_takeover(owner).is_ok(),
             summary: parts.join("; "),
-            trouble: advice.or_else(|| record.trouble.clone()),
+            trouble: self
+                .describe_last_copy(owner)
+                .or_else(|| record.trouble.clone()),
         })
     }
 
@@ -90,6 +91,14 @@ impl State {
             self.takeover_command(owner.id)?,
             self.describe_node(copy.node)
         ))
+    }
+
+    /// The same, or why the complete copy of files whose machine is down cannot take over now.
+    pub(crate) fn describe_last_copy(&self, owner: &Application) -> Option<String> {
+        owner.file_standby.complete?;
+        owner.data_node.filter(|node| self.is_silent(*node))?;
+        self.takeover_advice(owner)
+            .or_else(|| self.check_takeover(owner).err())
     }
 
     /// The age of each complete copy, with the service that users know it by.
@@ -149,7 +158,10 @@ impl State {
             None if record.trouble.is_some() => "has no copy".to_owned(),
             _ => return None,
         };
-        let reason = record.trouble.as_ref().map(|reason| format!(": {reason}"));
+        let reason = self
+            .file_standby_view(owner)?
+            .trouble
+            .map(|reason| format!(": {reason}"));
         let text = format!(
             "The standby of {name} {state}{}.",
             reason.unwrap_or_default()

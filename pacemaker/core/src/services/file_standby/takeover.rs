@@ -177,6 +177,11 @@ impl State {
             Err(format!(
                 "{source} responds, so no write needs to be lost: run {command}"
             ))
+        } else if self.is_being_emptied(copy.node) {
+            let node = copy.node;
+            Err(format!(
+                "its standby is on {target}, which is drained: `pm node undrain {node}` lets it take over"
+            ))
         } else if !self.can_take_files(owner, copy.node) {
             let node = copy.node;
             Err(format!(
@@ -204,14 +209,11 @@ impl State {
             })
     }
 
-    /// True while an application that could get a release still has the old address of this server.
+    /// True while this application, or a user of this server, could get a release for the new address of a server.
     #[must_use]
-    pub fn is_old_address_in_use(&self, server: ApplicationId) -> bool {
-        let served = self
-            .applications
-            .get(&server)
-            .and_then(|one| one.serves.as_ref());
-        let owner = served.and_then(|served| self.applications.get(&served.application));
+    pub fn is_old_address_in_use(&self, id: ApplicationId) -> bool {
+        let owner = self.service_with_files(id);
+        let owner = owner.and_then(|(user, _)| self.applications.get(&user));
         let borrowers = owner.into_iter().flat_map(|one| self.borrowers(one.id));
         let mut users = owner.into_iter().chain(borrowers.map(|(one, _)| one));
         users.any(|user| {

@@ -8,8 +8,9 @@ use common::instance::InstanceState;
 use common::node::Role;
 use common::time::Span;
 use pacemaker_core::command::{
-    Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordRescue, RegisterNode,
-    Rejection, RemoveNode, SetStandby, StepFileStandby, TakeOver,
+    Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordLoaded, RecordRescue,
+    RegisterNode, Rejection, RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver,
+    UndrainNode,
 };
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::replication::FileStandby;
@@ -200,6 +201,17 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
     };
     world.apply(&Command::RemoveNode(removal)).unwrap();
 
+    world
+        .apply(&Command::DrainNode(DrainNode { node: STANDBY }))
+        .unwrap();
+    let while_drained = world.apply(&order(BackupTask::Restore(None))).unwrap_err();
+    assert!(
+        while_drained.message.contains("pm node undrain 2"),
+        "{while_drained}"
+    );
+    world
+        .apply(&Command::UndrainNode(UndrainNode { node: STANDBY }))
+        .unwrap();
     let refusal = world.apply(&order(BackupTask::Restore(None))).unwrap_err();
     take_over(&mut world).unwrap();
     end_step(&mut world, Ok(()));
@@ -221,12 +233,17 @@ fn complete_copy_stays_until_another_node_has_one() {
             .len()
     };
 
+    world
+        .apply(&Command::DrainNode(DrainNode { node: STANDBY }))
+        .unwrap();
     step(&mut world, FileStandbyStep::Place(NodeId(3))).unwrap();
+    assert!(world.state.is_moving_data_from(STANDBY));
     assert_eq!(record(&world).complete.unwrap().0.node, STANDBY);
     assert_eq!(deleted(&world), 0);
     copy_to(&mut world, NodeId(3));
 
     assert_eq!(deleted(&world), 1);
+    assert!(!world.state.is_moving_data_from(STANDBY));
 }
 
 #[test]
@@ -289,4 +306,40 @@ fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
     assert!(world.state.active_standby(HELLO).is_none());
     end_step(&mut world, Ok(()));
     assert_eq!(record(&world).copies().count(), 0);
+}
+
+#[test]
+fn application_runs_on_the_drained_node_again_if_its_move_fails() {
+    let mut world = with_standby(8);
+    world
+        .apply(&Command::DrainNode(DrainNode { node: PRIMARY }))
+        .unwrap();
+    move_to(&mut world, STANDBY).unwrap();
+    let due = world.state.wanted_backups().pop().unwrap();
+    world
+        .apply(&Command::RecordLoaded(RecordLoaded::of(&due)))
+        .unwrap();
+    world.eventually("it stops", 30_000, |world| world.state.is_stopped(HELLO));
+    end_step(&mut world, Ok(()));
+
+    end_step(&mut world, Err("it does not start"));
+
+    await_running_on(&mut world, PRIMARY);
+}
+
+#[test]
+fn release_that_waits_for_the_lost_machine_continues_after_the_takeover() {
+    let mut world = with_standby(9);
+    silence(&mut world, PRIMARY);
+    let restart = Restart { application: HELLO };
+    world.apply(&Command::Restart(restart)).unwrap();
+    lose_primary(&mut world);
+
+    take_over(&mut world).unwrap();
+    end_step(&mut world, Ok(()));
+
+    world.eventually("the release has ended", 120_000, |world| {
+        world.state.applications()[&HELLO].job.is_none()
+    });
+    await_running_on(&mut world, STANDBY);
 }
