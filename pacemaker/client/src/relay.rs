@@ -73,8 +73,16 @@ impl Relay {
         parts.uri = format!("{endpoint}{path}")
             .parse()
             .map_err(|error| configuration(&endpoint, error))?;
-        for header in [HOST, CONNECTION, TRANSFER_ENCODING, UPGRADE] {
+        let protocol = parts.headers.remove(UPGRADE);
+        for header in [HOST, CONNECTION, TRANSFER_ENCODING] {
             parts.headers.remove(header);
+        }
+        // The console's terminal needs a WebSocket. Other protocols are only for pacemakers.
+        if let Some(protocol) =
+            protocol.filter(|one| one.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        {
+            parts.headers.insert(CONNECTION, UPGRADE.into());
+            parts.headers.insert(UPGRADE, protocol);
         }
         parts.headers.remove(VISITOR);
         if let Some(visitor) = visitor {
@@ -99,8 +107,10 @@ impl Relay {
             unreachable(error)
         })?;
         let mut answer = http::Response::from(answer);
-        for header in [CONNECTION, TRANSFER_ENCODING] {
-            answer.headers_mut().remove(header);
+        if answer.status() != http::StatusCode::SWITCHING_PROTOCOLS {
+            for header in [CONNECTION, TRANSFER_ENCODING] {
+                answer.headers_mut().remove(header);
+            }
         }
         Ok(answer)
     }

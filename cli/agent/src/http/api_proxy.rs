@@ -19,6 +19,8 @@ use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::digest::Digest;
 use common::secret::Secret;
 use host::error_chain;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
 use pacemaker_client::tls::Tls;
 use pacemaker_client::{Client, Relay};
 use router::{ApiProxy, Network, ROUTER_SECRET_HEADER};
@@ -110,12 +112,30 @@ async fn serve(
     }
 }
 
+/// Copies the bytes of a WebSocket in both directions.
+async fn join(client_side: OnUpgrade, pacemaker_side: OnUpgrade) {
+    let copy = async {
+        let (client, pacemaker) =
+            tokio::try_join!(client_side, pacemaker_side).map_err(std::io::Error::other)?;
+        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(pacemaker)).await
+    };
+    if let Err(error) = copy.await {
+        tracing::debug!(%error, "a WebSocket to a pacemaker broke");
+    }
+}
+
 async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) -> Response {
     let visitor = forwarder.visitor(request.headers());
     request.headers_mut().remove(ROUTER_SECRET_HEADER);
+    let client_side = hyper::upgrade::on(&mut request);
     let request = request.map(|body| reqwest::Body::wrap_stream(body.into_data_stream()));
     match forwarder.relay.forward(request, visitor).await {
-        Ok(answer) => answer.map(Body::new),
+        Ok(mut answer) => {
+            if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
+                tokio::spawn(join(client_side, hyper::upgrade::on(&mut answer)));
+            }
+            answer.map(Body::new)
+        }
         Err(error) => {
             tracing::debug!(
                 error = error_chain(&error),
