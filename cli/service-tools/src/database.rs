@@ -51,6 +51,8 @@ impl Database {
             ClientTask::Load
             | ClientTask::Swap
             | ClientTask::Discard
+            | ClientTask::List
+            | ClientTask::Read
             | ClientTask::Pack
             | ClientTask::Unpack
             | ClientTask::Send
@@ -80,6 +82,8 @@ impl Database {
             ClientTask::Load
             | ClientTask::Swap
             | ClientTask::Discard
+            | ClientTask::List
+            | ClientTask::Read
             | ClientTask::Pack
             | ClientTask::Unpack
             | ClientTask::Send

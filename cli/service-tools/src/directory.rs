@@ -7,6 +7,7 @@
 //! ```
 
 mod archive;
+mod browse;
 mod kept;
 mod merge;
 mod moment;
@@ -37,6 +38,8 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
             let error = Command::new("bash").current_dir(path).exec();
             Err(failed(format!("could not start bash: {error}")))
         }
+        (ClientTask::List | ClientTask::Read, ..) => browse::run(task, path)
+            .map_err(|error| failed(format!("could not read that path: {error}"))),
         (ClientTask::Export, ..) => export(path),
         (ClientTask::Backup, ..) => back_up(path),
         (ClientTask::Import, ..) => import(path),

@@ -68,6 +68,10 @@ pub enum ClientTask {
     ReceiveRound,
     /// Replace all directories with a standby's copy.
     TakeOver,
+    /// List the folder of a directory that standard input names.
+    List,
+    /// Write the file of a directory that standard input names.
+    Read,
     /// Print the service's URL.
     Url,
     /// Connect standard input and output to the server.

@@ -341,6 +341,22 @@ impl BackupView {
     }
 }
 
+/// The most entries in the list of a folder: more than anyone reads on a page.
+pub const FOLDER_ENTRIES_MAX: usize = 2_000;
+
+/// An entry of a folder in a directory, as the client of that service lists it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FolderEntry {
+    /// False for a folder.
+    pub is_file: bool,
+    /// Its name.
+    pub name: String,
+    /// Its bytes.
+    pub size: u64,
+    /// When it was last changed.
+    pub modified: Timestamp,
+}
+
 /// A backup schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
