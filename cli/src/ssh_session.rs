@@ -149,10 +149,10 @@ fn local_only_error() -> CommandError {
     CommandError::usage(ACTION, reason).next("run it with a `pm` on that machine")
 }
 
-/// Makes `deploy APP` read an archive from standard input. The address of a repository stays as it is.
+/// Makes `deploy APP` read an archive from standard input. The address of a repository or an image stays as it is.
 fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
     let typed = deploy.directory.to_string_lossy().into_owned();
-    if is_repository(&typed) {
+    if is_repository(&typed) || crate::commands::deploy::is_image(&typed) {
         return Ok(());
     }
     let named = application_name(&typed);

@@ -155,6 +155,8 @@ pub(crate) struct Api {
     /// The clock by which crons are due.
     pub(crate) wall_clock: WallClock,
     pub(crate) metrics: Metrics,
+    /// The commands of `pm` that run here for each user.
+    pub(crate) sessions: crate::quota::Quota<String>,
     /// Clients for the hearts' APIs.
     pub(crate) nodes: NodeRequests,
     /// Asks nodes for their statistics.

@@ -46,6 +46,7 @@ mod http;
 mod leader;
 mod monitoring;
 mod nodes;
+mod quota;
 mod raft;
 mod services;
 mod ssh;

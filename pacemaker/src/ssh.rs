@@ -9,7 +9,6 @@
 mod command;
 mod connection;
 pub(crate) mod keys;
-mod quota;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -24,16 +23,16 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::quota::Quota;
 use crate::context::ClusterContext;
 use crate::nodes::one_off::OneOffs;
+use crate::quota::Quota;
 
 /// Open connections in all. Each takes a descriptor that the router may need.
 const CONNECTIONS_MAX: usize = 512;
 /// Open connections from one address: enough for an office, and too few for a scanner to lock others out.
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;
 /// Commands and forwarded connections of one user. Each takes one of a heart's 32 places for sessions.
-const COMMANDS_PER_USER_MAX: usize = 10;
+pub(crate) const COMMANDS_PER_USER_MAX: usize = 10;
 /// The time after which a silent client is asked for a sign of life. It is dropped after three of them.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a connection could not be accepted, usually for lack of descriptors.

@@ -177,6 +177,7 @@ async fn start_with(
     );
 
     let api = Arc::new(Api {
+        sessions: crate::quota::Quota::new(ssh::COMMANDS_PER_USER_MAX),
         proposer: proposer.clone(),
         replica: Arc::clone(replica),
         leader,

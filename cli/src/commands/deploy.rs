@@ -23,6 +23,7 @@ use common::revision::Revision;
 use common::suggestions::SERVICES_KEY;
 use project::without_suggestions;
 
+pub(crate) use self::image::is_image;
 use self::output::human;
 use self::package::Package;
 use self::recognition::{fit_runtimes, print_detected, read_manifest};

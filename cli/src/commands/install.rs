@@ -9,7 +9,7 @@ use clap::Args;
 use common::api::ApplicationView;
 use common::application::image::interpolation::interpolate;
 use common::id::{ApplicationName, WorkspaceStub};
-use common::recipe::RecipeVersion;
+use common::recipe::{RecipeQuestion, RecipeVersion};
 use host::printable;
 use serde_json::json;
 
@@ -92,8 +92,17 @@ fn list(catalog: &Catalog, output: Output) -> CommandResult {
             ]
         })
         .collect();
-    let report = rows.iter().map(|[name, version, description]| {
-        json!({ "name": name, "version": version, "description": description })
+    let report = catalog.entries().map(|entry| &entry.recipe).map(|one| {
+        let questions = one.questions.iter().map(|question| {
+            let RecipeQuestion { name, prompt, default, is_password } = question;
+            json!({ "name": name, "prompt": prompt, "default": default, "is_password": is_password })
+        });
+        json!({
+            "name": one.id.name,
+            "version": one.id.version,
+            "description": printable(&one.description),
+            "questions": questions.collect::<Vec<_>>(),
+        })
     });
     output.result(&report.collect::<Vec<_>>(), |_| {
         table(

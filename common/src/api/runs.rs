@@ -21,6 +21,17 @@ pub const RUN: Endpoint<ApplicationId, NoQuery, Octets, Octets> = Endpoint::post
 .waits()
 .key(false);
 
+/// Run `pm` itself in an empty sandbox with the caller's rights, as over SSH. The console deploys and imports this way.
+pub const SESSION: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
+    "/v1/commands",
+    "run the command",
+    "Run `pm` in an empty sandbox with your rights, with input and output as frames; the first frame is a JSON array of its arguments",
+)
+.role(UserRole::Developer)
+.anywhere()
+.waits()
+.key(false);
+
 /// Run a one-off command in the background, as a job whose log has the output.
 pub const START: Endpoint<ApplicationId, NoQuery, Json<StartRun>, Json<JobStarted>> =
     Endpoint::post(

@@ -9,33 +9,42 @@ use axum::routing::post;
 use bytes::Bytes;
 use common::api::NoQuery;
 use common::api::applications::JobStarted;
-use common::api::runs::{HeartRun, RUN, RunRequest, START, StartRun};
+use common::api::runs::{HeartRun, RUN, RunRequest, SESSION, START, StartRun};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames};
 use common::id::{ApplicationId, InstanceId, NodeId};
+use common::launch::quoted;
 use common::manifest::service::database;
+use common::secret::Secret;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
+use http::header::AUTHORIZATION;
 use pacemaker_core::command::{self, AbortJob, Command};
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::settings::Sealed;
+use serde::de::DeserializeOwned;
 
 use crate::auth::random::random_key;
 use crate::http::Api;
-use crate::http::authentication::Caller;
+use crate::http::authentication::{Caller, secret_of};
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::nodes::one_off::{OneOffError, SEALED_COMMAND, start_frame};
 use crate::services::MONGODB_SHELL;
+use crate::ssh::COMMANDS_PER_USER_MAX;
 
 /// The most bytes in all arguments of a command; the kernel accepts more.
 const COMMAND_MAX_BYTES: usize = 512 * 1024;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![raw(&RUN, post(run)), typed(&START, start)]
+    vec![
+        raw(&RUN, post(run)),
+        raw(&SESSION, post(session)),
+        typed(&START, start),
+    ]
 }
 
 async fn run(
@@ -45,7 +54,7 @@ async fn run(
     request: Request,
 ) -> ApiResult<Response> {
     let mut chunks = request.into_body().into_data_stream();
-    let (mut wanted, rest) = first_frame(&mut chunks).await?;
+    let (mut wanted, rest) = first_frame::<RunRequest>(&mut chunks).await?;
     let program = program_of(&wanted.command)?;
     let (node, mut assigned) = match wanted.instance {
         Some(resident) => api.one_offs.copy_instance(application, resident)?,
@@ -98,6 +107,51 @@ async fn run(
             Err(error.into())
         }
     }
+}
+
+async fn session(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    request: Request,
+) -> ApiResult<Response> {
+    let (parts, body) = request.into_parts();
+    let token = parts
+        .headers
+        .get(AUTHORIZATION)
+        .and_then(|header| secret_of(header, false));
+    let (user, token) = caller
+        .user()
+        .zip(token)
+        .ok_or_else(|| Failure::unauthenticated("Use a token."))?;
+    let failed = |reason| Failure::conflict("run_failed", "Could not run the command.", reason);
+    let owner = user.holder.user.as_ref();
+    let owner = owner.map_or_else(|| user.holder.name.clone(), ToString::to_string);
+    let permit = api.sessions.acquire(owner).ok_or_else(|| {
+        failed(format!(
+            "You run {COMMANDS_PER_USER_MAX} commands, which is the limit."
+        ))
+    })?;
+    let mut chunks = body.into_data_stream();
+    let (arguments, rest) = first_frame::<Vec<String>>(&mut chunks).await?;
+    program_of(&arguments)?;
+    let line: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+    // A body that breaks off stops the command, because no frame ends its input.
+    let chunks = chunks.scan((), |(), chunk| {
+        std::future::ready(chunk.ok().map(Vec::from))
+    });
+    let (user, input) = (
+        (&user.holder.rights, Secret::new(token)),
+        stream::iter([rest]).chain(chunks),
+    );
+    let task = api
+        .one_offs
+        .run_session(user, (line.join(" "), None), input)
+        .await;
+    let frames = task.map_err(failed)?.into_frames().map(move |frame| {
+        let _held = &permit;
+        Ok::<_, std::io::Error>(frame)
+    });
+    Ok(Body::from_stream(frames).into_response())
 }
 
 async fn start(
@@ -188,6 +242,10 @@ fn program_of(command: &[String]) -> ApiResult<String> {
     let length = command.iter().map(String::len).sum::<usize>();
     let is_valid = length <= COMMAND_MAX_BYTES && !command.iter().any(|word| word.contains('\0'));
     match command.first() {
+        // Other arguments may be secrets, but these are a task and the name of a service.
+        Some(_) if is_valid && is_client(command, || false) => {
+            Ok(format!("pm {:.100}", command[1..].join(" ")))
+        }
         Some(program) if !program.is_empty() && is_valid => Ok(program.clone()),
         Some(_) | None => Err(Failure::bad_request(
             "run_invalid",
@@ -199,7 +257,7 @@ fn program_of(command: &[String]) -> ApiResult<String> {
 }
 
 /// The command to run, and the bytes that arrived after it.
-async fn first_frame(chunks: &mut BodyDataStream) -> ApiResult<(RunRequest, Vec<u8>)> {
+async fn first_frame<T: DeserializeOwned>(chunks: &mut BodyDataStream) -> ApiResult<(T, Vec<u8>)> {
     let invalid = || {
         Failure::bad_request(
             "run_invalid",

@@ -10,19 +10,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::api::runs::{HeartRun, RunEnd};
+use common::api::runs::{HeartRun, RunEnd, Terminal};
+use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
 use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::secret::Secret;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::users::Rights;
 use parking_lot::Mutex;
 use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::one_off::{OneOffError, OneOffs, start_frame};
+use crate::auth::random::random_key;
 
 /// How much of the end of a task's output is kept.
 const TAIL_MAX_BYTES: usize = 2_000;
@@ -93,7 +96,7 @@ impl OneOffs {
     }
 
     /// Starts a task whose input already consists of frames, after `adjust` has changed what the heart is told.
-    pub(crate) async fn run_adjusted(
+    async fn run_adjusted(
         &self,
         mut tried: Vec<NodeId>,
         task: DelegatedTask,
@@ -141,6 +144,32 @@ impl OneOffs {
                 }
             }
         }
+    }
+
+    /// Starts `pm` with a user's command line and token. `input` consists of frames.
+    pub(crate) async fn run_session(
+        &self,
+        (rights, token): (&Rights, Secret),
+        (line, terminal): (String, Option<Terminal>),
+        input: impl Stream<Item = Vec<u8>> + Send + 'static,
+    ) -> Result<RunningTask, String> {
+        let workspace = self.replica.read(|state| state.session_workspace(rights));
+        // No application has this name, so the sandbox gets nothing of any. It also spreads sessions over the hearts.
+        let name = random_key().and_then(|key| ApplicationName::parse(&format!("ssh-{key}")).ok());
+        let task = DelegatedTask {
+            workspace: workspace.ok_or("the cluster has no workspace")?,
+            application: name.ok_or("could not generate a name for the session")?,
+            arguments: vec![SESSION_VERB.to_owned()],
+            secrets: BTreeMap::from([("PM_TOKEN", token)]),
+        };
+        let adjust = |run: &mut HeartRun| {
+            run.terminal.clone_from(&terminal);
+            run.assigned
+                .env
+                .insert(SESSION_COMMAND.to_owned(), line.clone());
+        };
+        let started = self.run_adjusted(Vec::new(), task, adjust, input).await;
+        started.map_err(|error| error.to_string())
     }
 
     /// Runs `pm` in a sandbox with the application's services, but without its package. The command is stopped if its
@@ -212,6 +241,20 @@ impl RunningTask {
             frames: Frames::default(),
             _cancel_guard: cancel_guard,
         }
+    }
+
+    /// Its output as frames, up to the one that says how it ended.
+    pub(crate) fn into_frames(self) -> impl Stream<Item = Vec<u8>> + Send {
+        stream::unfold(Some(self), async |task| {
+            let mut task = task?;
+            Some(match task.next().await {
+                TaskEvent::Output(bytes) => (frame(FrameKind::Output, &bytes), Some(task)),
+                TaskEvent::Errors(bytes) => (frame(FrameKind::Errors, &bytes), Some(task)),
+                TaskEvent::End(end) => {
+                    (frame(FrameKind::End, &serde_json::to_vec(&end).ok()?), None)
+                }
+            })
+        })
     }
 
     /// Waits for the end of the task.

@@ -1,12 +1,9 @@
 //! Runs the command of one SSH channel on a heart, and copies its input and output.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::api::runs::{HeartRun, RunEnd, Terminal, TerminalSize};
-use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
+use common::api::runs::{RunEnd, Terminal, TerminalSize};
 use common::frames::{FrameKind, frame};
-use common::id::ApplicationName;
 use futures_util::{Stream, stream};
 use russh::server::Msg;
 use russh::{Channel, ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Error};
@@ -14,8 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::connection::SshUser;
 use super::{COMMANDS_PER_USER_MAX, SshServer};
-use crate::auth::random::random_key;
-use crate::nodes::task::{DelegatedTask, RunningTask, TaskEvent};
+use crate::nodes::task::{RunningTask, TaskEvent};
 
 /// SSH's number for standard error.
 const STDERR: u32 = 1;
@@ -77,7 +73,10 @@ impl SessionCommand {
         let input = frames(input, closed.clone().drop_guard());
         let permit = self.server.commands.acquire(self.user.name.clone());
         let started = match permit {
-            Some(_) => self.start(command, input).await,
+            Some(_) => {
+                let user = (&self.user.rights, self.user.token.clone());
+                self.server.one_offs.run_session(user, command, input).await
+            }
             None => Err(format!(
                 "you have {COMMANDS_PER_USER_MAX} commands and forwarded connections over SSH, which is the limit"
             )),
@@ -102,31 +101,6 @@ impl SessionCommand {
         if let Err(error) = relaying.await {
             tracing::debug!(user = %self.user.name, %error, "an SSH client left before the end of its command");
         }
-    }
-
-    async fn start(
-        &self,
-        (line, terminal): (String, Option<Terminal>),
-        input: impl Stream<Item = Vec<u8>> + Send + 'static,
-    ) -> Result<RunningTask, String> {
-        let (context, one_offs) = (&self.server.context, &self.server.one_offs);
-        let workspace = context.read(|state| state.session_workspace(&self.user.rights));
-        // No application has this name, so the sandbox gets nothing of any. It also spreads sessions over the hearts.
-        let name = random_key().and_then(|key| ApplicationName::parse(&format!("ssh-{key}")).ok());
-        let task = DelegatedTask {
-            workspace: workspace.ok_or("the cluster has no workspace")?,
-            application: name.ok_or("could not generate a name for the session")?,
-            arguments: vec![SESSION_VERB.to_owned()],
-            secrets: BTreeMap::from([("PM_TOKEN", self.user.token.clone())]),
-        };
-        let adjust = |run: &mut HeartRun| {
-            run.terminal.clone_from(&terminal);
-            run.assigned
-                .env
-                .insert(SESSION_COMMAND.to_owned(), line.clone());
-        };
-        let started = one_offs.run_adjusted(Vec::new(), task, adjust, input).await;
-        started.map_err(|error| error.to_string())
     }
 }
 

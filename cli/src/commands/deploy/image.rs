@@ -16,16 +16,21 @@ use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::temporary::TemporaryDirectory;
 use crate::terminal::confirm;
 
-/// The image that the arguments name, if they name one. It needs a tag, a digest or a registry, so that a mistyped
-/// directory never runs a stranger's image.
+/// True for the name of an image. It needs a tag, a digest or a registry, so that a mistyped directory never runs a
+/// stranger's image.
+pub(crate) fn is_image(text: &str) -> bool {
+    let has_registry = text
+        .split_once('/')
+        .is_some_and(|(host, _)| host.contains('.'));
+    is_reference(text) && (text.contains(':') || has_registry)
+}
+
+/// The image that the arguments name, if they name one.
 pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Option<&str>> {
-    let is_image = |text: &&str| {
-        let has_registry = text
-            .split_once('/')
-            .is_some_and(|(host, _)| host.contains('.'));
-        is_reference(text) && (text.contains(':') || has_registry) && !arguments.directory.exists()
-    };
-    let reference = arguments.directory.to_str().filter(is_image);
+    let reference = arguments
+        .directory
+        .to_str()
+        .filter(|text| is_image(text) && !arguments.directory.exists());
     if reference.is_none()
         && (arguments.port.is_some()
             || !arguments.volume.is_empty()

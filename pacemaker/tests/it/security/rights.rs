@@ -227,6 +227,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", documents::EXPORT.path, Anywhere(Developer)),
     ("post", documents::APPLY.path, Anywhere(Developer)),
     ("post", runs::RUN.path, User(Developer)),
+    ("post", runs::SESSION.path, Anywhere(Developer)),
     ("post", runs::START.path, User(Developer)),
     ("get", settings::LIST.path, User(Developer)),
     ("get", settings::LIST_MANIFEST.path, User(Developer)),

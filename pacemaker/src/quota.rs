@@ -6,16 +6,16 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 /// The shares in use, by client.
-pub(super) struct Quota<K> {
+pub(crate) struct Quota<K> {
     limit: usize,
     permits: Mutex<BTreeMap<K, Permit>>,
 }
 
 /// Counts against a quota until it is dropped.
-pub(super) type Permit = Arc<()>;
+pub(crate) type Permit = Arc<()>;
 
 impl<K: Ord> Quota<K> {
-    pub(super) fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self {
             limit,
             permits: Mutex::default(),
@@ -23,7 +23,7 @@ impl<K: Ord> Quota<K> {
     }
 
     /// One more share, unless the client has reached the limit.
-    pub(super) fn acquire(&self, client: K) -> Option<Permit> {
+    pub(crate) fn acquire(&self, client: K) -> Option<Permit> {
         let mut permits = self.permits.lock();
         // The map's own reference is not a share.
         permits.retain(|_, permit| Arc::strong_count(permit) > 1);
