@@ -61,6 +61,9 @@ pub struct AccountView {
     pub has_password: bool,
     /// True if logins with the password need a code too.
     pub has_second_factor: bool,
+    /// The number of recovery codes that have not been used.
+    #[serde(default)]
+    pub recovery_codes: usize,
     /// The sessions that have not expired, newest first.
     pub sessions: Vec<AccountSession>,
 }
@@ -101,4 +104,7 @@ pub struct Authenticator {
     pub key: Secret,
     /// The current code, which proves that the app has the key.
     pub code: Secret,
+    /// Up to 20 random codes with at least 20 digits, each of which replaces the app once. They need protocol version 4.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recovery_codes: Vec<Secret>,
 }

@@ -7,6 +7,7 @@ use common::api::account::{
     Authenticator, CODE_REFUSED, CODE_REQUIRED, PASSWORD_REFUSED, SET_SECOND_FACTOR,
     SecondFactorRequest,
 };
+use common::digest::Digest;
 use common::secret::Secret;
 use common::user::UserName;
 use http::StatusCode;
@@ -23,6 +24,9 @@ use crate::http::sessions::check_password;
 
 /// The name under which keys are sealed.
 const KEY: &str = "PM_SECOND_FACTOR";
+/// The shortest recovery code, whose 66 bits need no slow hash, and the most that a user has.
+const RECOVERY_DIGITS_MIN: usize = 20;
+const RECOVERY_CODES_MAX: usize = 20;
 const WRONG_CODE: &str = "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -47,14 +51,30 @@ async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> Api
 }
 
 /// Seals a new key, if the code shows that the app has it.
-fn confirm(api: &Api, Authenticator { key, code }: &Authenticator) -> ApiResult<SecondFactor> {
+fn confirm(api: &Api, authenticator: &Authenticator) -> ApiResult<SecondFactor> {
+    let Authenticator {
+        key,
+        code,
+        recovery_codes,
+    } = authenticator;
+    let recovery: Option<Vec<Secret>> = recovery_codes.iter().map(recovery_digest).collect();
+    let recovery = recovery.filter(|all| all.len() <= RECOVERY_CODES_MAX);
+    let reason = "There can be 20 recovery codes, each with at least 20 digits.";
+    let recovery = recovery.ok_or_else(|| invalid("invalid", reason))?;
     let reason = "The key must have 16 to 64 bytes, in upper-case Base32 without padding.";
     let parsed = TotpKey::parse(key.reveal()).ok_or_else(|| invalid("invalid", reason))?;
     let step = parsed.step_of(code.reveal(), wall_clock());
     Ok(SecondFactor {
         step: step.ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?,
         key: api.context.sealer.seal(KEY, key.reveal()),
+        recovery,
     })
+}
+
+/// The digest of a recovery code, however it was grouped. None if it is too short to be one.
+fn recovery_digest(code: &Secret) -> Option<Secret> {
+    let digits: Vec<u8> = code.reveal().bytes().filter(u8::is_ascii_digit).collect();
+    (digits.len() >= RECOVERY_DIGITS_MIN).then(|| Secret::new(Digest::of(&digits).to_string()))
 }
 
 /// Checks the code of a user whose password was right. Returns none if the user has no second factor.
@@ -77,12 +97,23 @@ pub(super) fn check_code(
         )
     })?;
     api.logins.guesses.take_code(account)?;
+    if let Some(digest) = recovery_digest(code).filter(|digest| factor.recovery.contains(digest)) {
+        api.logins.guesses.reset_codes(account);
+        return Ok(Some(SecondFactor {
+            recovery: vec![digest],
+            ..factor
+        }));
+    }
     let key = api.context.sealer.open(KEY, &factor.key.0);
     let key = key.map_err(|error| Failure::internal("decrypting a second factor", &error))?;
     match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
         Some(step) if step > factor.step => {
             api.logins.guesses.reset_codes(account);
-            Ok(Some(SecondFactor { step, ..factor }))
+            Ok(Some(SecondFactor {
+                step,
+                recovery: Vec::new(),
+                ..factor
+            }))
         }
         Some(_) => Err(refused(
             CODE_REFUSED,

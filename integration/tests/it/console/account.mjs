@@ -19,7 +19,9 @@ await tell(modules, pictures, async (open) => {
   await page.getByText("The code is wrong").waitFor();
   await page.getByLabel("Code from the app").fill(code("now"));
   await press(page, "Turn on");
-  await page.getByText("also needs a code").waitFor();
+  assert.match(await page.locator(".codes").textContent(), /^(\d{5}(-\d{5}){3}\n){10}$/);
+  await page.getByRole("link", { name: "Done" }).click();
+  await page.getByText("10 recovery codes left").waitFor();
 
   const other = await open();
   await other.goto(`${base}/account`);

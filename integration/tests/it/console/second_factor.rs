@@ -61,6 +61,7 @@ async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result
         authenticator: Some(Authenticator {
             key: secret(KEY),
             code: secret(&code("now").await?),
+            recovery_codes: vec![secret("12345-12345-12345-12345")],
         }),
     };
     ada.change(&SET_SECOND_FACTOR, (), &request, None).await?;
@@ -72,6 +73,9 @@ async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result
     log_in(&dev, &next).await?.success()?;
     let again = log_in(&dev, &next).await?.failure()?;
     ensure!(again.stderr.contains("already used"), "{again:?}");
+    let recovery = "12345 12345 12345 12345";
+    log_in(&dev, recovery).await?.success()?;
+    log_in(&dev, recovery).await?.failure()?;
     let missing = log_in(&dev, "").await?.failure()?;
     ensure!(missing.stderr.contains("authenticator app"), "{missing:?}");
 
@@ -80,7 +84,7 @@ async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result
     let newest = sessions.first().context("there is a session")?.id;
     let omar = join(&dev, "omar").await?;
     omar.change(&END_SESSION, newest, &(), None).await?;
-    ensure!(ada.get(&VIEW, (), &NoQuery {}).await?.sessions.len() == 2);
+    ensure!(ada.get(&VIEW, (), &NoQuery {}).await?.sessions.len() == 3);
 
     join(&dev, "ada").await?;
     log_in(&dev, "").await?.success()?;

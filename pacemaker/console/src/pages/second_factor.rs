@@ -19,11 +19,15 @@ use super::account::MANUAL;
 use super::entry::{code_input, random_error};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, state};
+use crate::labels::{Tone, pluralize, state};
 use crate::page::{EMPTY, FormResponse, Page, Section, field_error, form, page, redirect};
 
 /// The length of a key that RFC 4226 recommends.
 const KEY_BYTES: usize = 20;
+/// The number of recovery codes.
+const RECOVERY_CODES: usize = 10;
+/// The code of the problem for a request that not all pacemakers support yet.
+const UPGRADE_NEEDED: &str = "release_not_in_force";
 /// The white border that scanners need around a QR code, in modules.
 const QR_BORDER: usize = 4;
 
@@ -39,6 +43,7 @@ pub(super) fn section(account: &AccountView) -> Markup {
         h2 { "Two-factor authentication" }
         @if account.has_second_factor {
             p { (state(Tone::Good, "On")) br; "Signing in with your password also needs a code from your authenticator app." }
+            p .hint { (pluralize(account.recovery_codes, "recovery code")) " left. For new ones, turn it off and set it up again." }
             details {
                 summary { "Turn off" }
                 form .fields .below method="post" action="/account/second-factor/remove" {
@@ -78,7 +83,7 @@ async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> 
             label { "Code from the app" (code_input()) }
             (password_field())
             div .actions { button .main { "Turn on" } a .button href="/account" { "Cancel" } }
-            p .hint { "This ends all your other sessions. If you lose the device, ask an administrator for a new link." }
+            p .hint { "This ends all your other sessions. The next page has recovery codes, in case you lose the device." }
         }
     }))
 }
@@ -117,16 +122,52 @@ struct SetupForm {
     password: Secret,
 }
 
-async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormResponse> {
-    let request = SecondFactorRequest {
-        password: form.password,
-        authenticator: Some(Authenticator {
-            key: Secret::new(form.key.clone()),
-            code: form.code,
-        }),
-    };
-    let Err(refusal) = visitor.change(&SET_SECOND_FACTOR, (), &request).await else {
+/// Four groups of five digits, which the keypad of a phone can type.
+fn recovery_code() -> PageResult<Secret> {
+    let groups = (0..4).map(|_| getrandom::u64().map(|random| format!("{:05}", random % 100_000)));
+    let groups: Result<Vec<String>, _> = groups.collect();
+    Ok(Secret::new(
+        groups.map_err(|error| random_error(&error))?.join("-"),
+    ))
+}
+
+fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
+    if codes.is_empty() {
         return redirect("/account");
+    }
+    let page = Page::new(Section::Outside, "Recovery codes").with_manual(MANUAL).fixed(html! {
+        h1 { "Your recovery codes" }
+        p { "Two-factor authentication is on. Each of these codes replaces the app once. Keep them in a safe place: they are shown only now." }
+        pre .codes data-copy { @for code in codes { (code.reveal()) "\n" } }
+        a .button .main href="/account" { "Done" }
+    });
+    Ok(FormResponse::Show(Box::new(page)))
+}
+
+async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormResponse> {
+    let codes: PageResult<Vec<Secret>> = (0..RECOVERY_CODES).map(|_| recovery_code()).collect();
+    let mut codes = codes?;
+    let turn_on = async |codes: &[Secret]| {
+        let request = SecondFactorRequest {
+            password: form.password.clone(),
+            authenticator: Some(Authenticator {
+                key: Secret::new(form.key.clone()),
+                code: form.code.clone(),
+                recovery_codes: codes.to_vec(),
+            }),
+        };
+        visitor.change(&SET_SECOND_FACTOR, (), &request).await
+    };
+    let mut outcome = turn_on(&codes).await;
+    if outcome
+        .as_ref()
+        .is_err_and(|refusal| refusal.0.code == UPGRADE_NEEDED)
+    {
+        codes.clear();
+        outcome = turn_on(&codes).await;
+    }
+    let Err(refusal) = outcome else {
+        return show_codes(&codes);
     };
     let field = match refusal.0.code.as_str() {
         CODE_REFUSED => "code",

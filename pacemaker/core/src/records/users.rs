@@ -91,6 +91,9 @@ pub struct SecondFactor {
     pub key: Sealed,
     /// The time step of that code. Only codes of later steps are accepted, so each works once.
     pub step: u64,
+    /// The digests of the unused recovery codes. In a login, that of the code which replaced the app.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recovery: Vec<Secret>,
 }
 
 /// An administrator's invitation to log in for the first time.

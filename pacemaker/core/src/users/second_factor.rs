@@ -12,7 +12,7 @@ use crate::records::users::{SecondFactor, User};
 use crate::state::State;
 use crate::transition::Transition;
 
-pub(super) const SECOND_FACTOR: Feature = Feature::third("two-factor authentication");
+const SECOND_FACTOR: Feature = Feature::third("two-factor authentication");
 
 /// Sets up or removes the second factor of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,11 @@ pub struct SetSecondFactor {
 
 impl LogCommand for SetSecondFactor {
     fn needs(&self) -> Option<Feature> {
-        Some(SECOND_FACTOR)
+        Some(
+            self.factor
+                .as_ref()
+                .map_or(SECOND_FACTOR, SecondFactor::feature),
+        )
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -60,12 +64,27 @@ impl LogCommand for SetSecondFactor {
     }
 }
 
+impl SecondFactor {
+    pub(super) const fn feature(&self) -> Feature {
+        if self.recovery.is_empty() {
+            SECOND_FACTOR
+        } else {
+            Feature::fourth("recovery codes")
+        }
+    }
+}
+
 impl User {
     /// Uses up the code of a login with the password, if the user has a second factor.
     pub(super) fn use_code(&mut self, code: Option<&SecondFactor>) -> Result<(), Rejection> {
         let Some(factor) = &mut self.second_factor else {
             return Ok(());
         };
+        let used = code.and_then(|code| code.recovery.first());
+        if let Some(position) = factor.recovery.iter().position(|one| Some(one) == used) {
+            factor.recovery.remove(position);
+            return Ok(());
+        }
         let unused = code.filter(|code| code.key == factor.key && code.step > factor.step);
         let code = unused.ok_or_else(|| {
             RejectionCode::LoginRefused

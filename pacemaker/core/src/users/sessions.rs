@@ -11,7 +11,6 @@ use common::time::{Span, Timestamp};
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-use super::second_factor::SECOND_FACTOR;
 use crate::limits::SESSIONS_PER_USER_MAX;
 use crate::log_command::{AuditMessage, Feature, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -73,7 +72,7 @@ impl LogCommand for LogIn {
         Some(
             self.code
                 .as_ref()
-                .map_or(Feature::SECOND, |_| SECOND_FACTOR),
+                .map_or(Feature::SECOND, SecondFactor::feature),
         )
     }
 

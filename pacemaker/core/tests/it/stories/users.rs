@@ -212,7 +212,11 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
 
 fn code(key: &str, step: u64) -> SecondFactor {
     let key = Sealed(key.to_owned());
-    SecondFactor { key, step }
+    SecondFactor {
+        key,
+        step,
+        recovery: Vec::new(),
+    }
 }
 
 /// A cluster in which `ada` has set up a second factor with the code of step 10, in the session `one`.
