@@ -297,7 +297,7 @@ document.addEventListener("submit", (event) => {
   if ("stays" in form.dataset) return;
   if (form.method === "post" && form.closest("main") && (!form.closest(".entrance") || "inPlace" in form.dataset)) {
     event.preventDefault();
-    send(form, event.submitter);
+    ("command" in form.dataset ? runCommand : send)(form, event.submitter);
   }
   // Prevents a second submission. This happens later because disabled buttons are not sent.
   setTimeout(() => { for (const button of form.querySelectorAll("button")) button.disabled = true; });

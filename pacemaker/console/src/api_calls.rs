@@ -12,6 +12,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
+use common::api::comparison::{Difference, DryRun, dry_run_path};
 use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
     Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, STALE, Text, Watch,
@@ -21,7 +22,7 @@ use common::id::ApplicationId;
 use futures_util::TryStreamExt as _;
 use http::header::{
     ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue,
-    TRANSFER_ENCODING,
+    TRANSFER_ENCODING, UPGRADE,
 };
 use http::request::Parts;
 use http::{Extensions, StatusCode};
@@ -81,6 +82,15 @@ impl Refusal {
     pub(crate) fn no_such_page() -> Self {
         let hint = "Check that you copied the whole address.";
         Self::new(StatusCode::NOT_FOUND, "Page not found.", hint)
+    }
+
+    /// The error of a command that ran for a page.
+    pub(crate) fn command_failed(error: &std::io::Error) -> Self {
+        Self::new(
+            StatusCode::BAD_GATEWAY,
+            "The command failed.",
+            error.to_string(),
+        )
     }
 
     /// True if the visitor has to sign in, or sign in again.
@@ -151,6 +161,7 @@ impl FromRequestParts<Arc<Console>> for Visitor {
             CONTENT_TYPE,
             COOKIE,
             TRANSFER_ENCODING,
+            UPGRADE,
         ] {
             headers.remove(name);
         }
@@ -253,12 +264,37 @@ impl Visitor {
         B: Form<Value: Serialize>,
         A: ReadableResponse,
     {
+        let (_, body) = self
+            .fetch(self.json_request(endpoint, &names, body)?)
+            .await?;
+        read::<A>(&body)
+    }
+
+    /// Asks what a change would do.
+    pub(crate) async fn compare<P: Names, B: Serialize, A>(
+        &self,
+        endpoint: &Endpoint<P, NoQuery, Json<B>, A>,
+        names: P,
+        body: &B,
+    ) -> PageResult<Vec<Difference>> {
+        let mut request = self.json_request(endpoint, &names, body)?;
+        let uri = dry_run_path(request.uri().path()).parse::<http::Uri>();
+        *request.uri_mut() = uri.map_err(|error| internal_error(&error))?;
+        let (_, body) = self.fetch(request).await?;
+        Ok(read::<Json<DryRun>>(&body)?.comparison)
+    }
+
+    fn json_request<P: Names, B, A>(
+        &self,
+        endpoint: &Endpoint<P, NoQuery, B, A>,
+        names: &P,
+        body: &impl Serialize,
+    ) -> PageResult<Request> {
         let body = serde_json::to_vec(body).map_err(|error| internal_error(&error))?;
-        let mut request = self.request(endpoint, &names, &NoQuery {}, Body::from(body))?;
+        let mut request = self.request(endpoint, names, &NoQuery {}, Body::from(body))?;
         let json = HeaderValue::from_static("application/json");
         request.headers_mut().insert(CONTENT_TYPE, json);
-        let (_, body) = self.fetch(request).await?;
-        read::<A>(&body)
+        Ok(request)
     }
 
     /// Sends a removal, with its options as the query.

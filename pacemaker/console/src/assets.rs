@@ -26,7 +26,11 @@ pub(crate) static STYLE: Asset = Asset {
 pub(crate) static SCRIPT: Asset = Asset {
     path: "/assets/console.js",
     content_type: "text/javascript; charset=utf-8",
-    text: include_str!("../assets/console.js"),
+    text: concat!(
+        include_str!("../assets/console.js"),
+        include_str!("../assets/commands.js"),
+        include_str!("../assets/terminal.js")
+    ),
 };
 pub(crate) static ICON: Asset = Asset {
     path: "/assets/icon.svg",

@@ -1,7 +1,8 @@
 //! Small graphs as SVG, which need no script.
 
 use common::api::statistics::Point;
-use common::id::NodeId;
+use common::id::{NodeId, VersionNumber};
+use common::time::{Span, Timestamp};
 use maud::{Markup, html};
 
 const WIDTH: u64 = 600;
@@ -25,14 +26,38 @@ pub(crate) const fn has_request_count(point: &Point, silent_nodes: &[NodeId]) ->
 pub(crate) struct Line {
     /// The label, if the graph has several lines.
     pub(crate) name: &'static str,
-    /// The CSS class: `first`, or `second` for the line to compare with it.
+    /// The CSS class: `first`, `second` for the line to compare with it, or `errors`.
     pub(crate) class: &'static str,
     /// The values, oldest first; none where data is missing.
     pub(crate) values: Vec<Option<u64>>,
 }
 
-/// A graph with its title, latest values and peak.
-pub(crate) fn graph(title: &str, lines: &[Line], format_value: impl Fn(u64) -> String) -> Markup {
+/// The time that graphs cover, and when releases began.
+#[derive(Debug)]
+pub(crate) struct TimeAxis {
+    pub(crate) from: Timestamp,
+    pub(crate) length: Span,
+    pub(crate) releases: Vec<(Timestamp, VersionNumber)>,
+}
+
+impl TimeAxis {
+    fn marks(&self) -> Markup {
+        html! {
+            @for (at, number) in self.releases.iter().filter(|(at, _)| *at >= self.from) {
+                @let x = (at.since(self.from).0.saturating_mul(WIDTH) / self.length.0.max(1)).min(WIDTH);
+                path .release d={ "M" (x) " 0V" (HEIGHT) } { title { "Release " (number) } }
+            }
+        }
+    }
+}
+
+/// A graph with its title, latest values and axes.
+pub(crate) fn graph(
+    title: &str,
+    axis: &TimeAxis,
+    lines: &[Line],
+    format_value: impl Fn(u64) -> String,
+) -> Markup {
     let values = || lines.iter().flat_map(|line| line.values.iter().flatten());
     let highest = values().copied().max();
     let has_gaps = lines.iter().any(|line| line.values.contains(&None));
@@ -48,10 +73,14 @@ pub(crate) fn graph(title: &str, lines: &[Line], format_value: impl Fn(u64) -> S
                     }
                 }
             }
-            (drawing(lines, highest.unwrap_or(0)))
-            small {
-                @if let Some(highest) = highest { span { "peak " (format_value(highest)) } }
-                @if has_gaps || highest.is_none() { span .gap { "no figures" } }
+            div .plot {
+                div .values { span { (highest.filter(|value| *value > 0).map(&format_value).unwrap_or_default()) } span { "0" } }
+                (drawing(lines, highest.unwrap_or(0), &axis.marks()))
+                div .times {
+                    span { (axis.length.rounded()) " ago" }
+                    @if has_gaps || highest.is_none() { span .gap { "no figures" } }
+                    span { "now" }
+                }
             }
         }
     }
@@ -65,13 +94,14 @@ pub(crate) fn sparkline(values: Vec<Option<u64>>, label: &str) -> Markup {
         class: "first",
         values,
     }];
-    html! { span .sparkline title=(label) { (drawing(&lines, highest)) } }
+    html! { span .sparkline title=(label) { (drawing(&lines, highest, &html! {})) } }
 }
 
-fn drawing(lines: &[Line], highest: u64) -> Markup {
+fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
             @if let Some(line) = lines.first() { path .gap d=(gaps(&line.values)) {} }
+            (marks)
             @for line in lines {
                 path .(line.class) d=(path(&line.values, highest)) {}
             }

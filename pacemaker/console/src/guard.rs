@@ -10,7 +10,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderMap, HeaderName, HeaderValue, ORIGIN,
-    REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+    REFERRER_POLICY, UPGRADE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Method, StatusCode};
 
@@ -50,7 +50,9 @@ pub(crate) async fn check_request(
         )
         .into_response();
     }
-    let is_read_only = matches!(*request.method(), Method::GET | Method::HEAD);
+    // A WebSocket begins with a GET, which any site can make a browser send.
+    let is_read_only = matches!(*request.method(), Method::GET | Method::HEAD)
+        && !request.headers().contains_key(UPGRADE);
     let response = if is_read_only || is_same_origin(request.headers()) {
         next.run(request).await
     } else {

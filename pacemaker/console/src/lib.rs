@@ -10,6 +10,8 @@
 
 mod api_calls;
 mod assets;
+mod commands;
+mod fields;
 mod follow;
 mod graph;
 mod guard;
@@ -21,6 +23,7 @@ mod pages;
 mod problems;
 mod rights;
 mod schedule;
+mod screen;
 mod session;
 mod tails;
 mod tickets;

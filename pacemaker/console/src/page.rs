@@ -48,6 +48,7 @@ pub(crate) enum Section {
     Storage,
     Users,
     Changes,
+    Administration,
     Manual,
     /// None, because the visitor is not signed in, or the page was not found.
     Outside,
@@ -59,9 +60,12 @@ impl Section {
         match self {
             Self::Machines => rights.everywhere(UserRole::Viewer),
             Self::Users => rights.everywhere(UserRole::Admin),
-            Self::Applications | Self::Storage | Self::Changes | Self::Manual | Self::Outside => {
-                true
-            }
+            Self::Applications
+            | Self::Storage
+            | Self::Changes
+            | Self::Administration
+            | Self::Manual
+            | Self::Outside => true,
         }
     }
 
@@ -70,6 +74,7 @@ impl Section {
         match self {
             Self::Applications | Self::Manual | Self::Outside => "start/console.md",
             Self::Machines => "operations/nodes.md#taking-a-machine-out",
+            Self::Administration => "start/console.md#administration",
             Self::Storage => "data/backups.md",
             Self::Users => "operations/users.md",
             Self::Changes => "operations/users.md#audit-log",
@@ -77,12 +82,17 @@ impl Section {
     }
 }
 
-const SECTIONS: [(Section, &str, &str); 5] = [
+const SECTIONS: [(Section, &str, &str); 6] = [
     (Section::Applications, "/", "Applications"),
     (Section::Machines, "/machines", "Nodes"),
     (Section::Storage, "/storage", "Storage"),
     (Section::Users, "/people", "Users"),
     (Section::Changes, "/changes", "Audit log"),
+    (
+        Section::Administration,
+        "/admin/notifications",
+        "Administration",
+    ),
 ];
 
 impl Page {
@@ -129,8 +139,8 @@ impl Page {
         self
     }
 
-    /// Turns off updates, for a page that cannot be loaded again.
-    fn shown_once(mut self) -> Self {
+    /// Turns off updates, for a page that cannot be loaded again, or that runs a command to load.
+    pub(crate) fn shown_once(mut self) -> Self {
         for part in &mut self.parts {
             part.name = None;
         }
@@ -282,6 +292,19 @@ pub(crate) enum FormResponse {
     SignIn(Secret, &'static str),
 }
 
+/// The links to the pages that share a heading: each a path and a label.
+pub(crate) fn tabs<'a>(
+    name: &str,
+    all: impl IntoIterator<Item = (String, &'a str)>,
+    current: &str,
+) -> Markup {
+    html! {
+        nav .tabs aria-label=(name) {
+            @for (path, label) in all { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } }
+        }
+    }
+}
+
 /// Redirects to a path.
 pub(crate) fn redirect(path: impl Into<String>) -> PageResult<FormResponse> {
     Ok(FormResponse::Go(path.into()))
@@ -384,7 +407,7 @@ async fn fields_of(request: Request) -> PageResult<Bytes> {
     Ok(fields)
 }
 
-fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
+pub(crate) fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
     serde_urlencoded::from_bytes(fields).map_err(|error| {
         invalid_form(format!(
             "Reload the page and try again: a field is missing or invalid ({error})."

@@ -1,6 +1,7 @@
 //! The pages, each in a file with its forms.
 
 mod account;
+mod administration;
 mod application;
 mod application_login;
 mod applications;
@@ -10,6 +11,7 @@ mod entry;
 mod jobs;
 mod machines;
 pub(crate) mod manual;
+mod new_application;
 mod provider;
 mod second_factor;
 mod ssh_keys;
@@ -29,6 +31,8 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         application_login::routes(),
         applications::routes(),
         connect::routes(),
+        new_application::routes(),
+        administration::routes(),
         application::routes(),
         jobs::routes(),
         machines::routes(),

@@ -1,19 +1,25 @@
 //! The pages of an application, which share their heading and tabs.
 
+mod access;
 mod add_cron;
 mod adding;
 mod alerts;
+mod configuration;
 mod crons;
+mod data;
 mod domains;
 mod export;
+mod files;
 mod logs;
 mod more;
 mod overview;
+mod parts;
 mod releases;
 mod repository;
 mod services;
 mod settings;
 mod standby;
+mod terminal;
 mod timeline;
 
 use std::sync::Arc;
@@ -28,7 +34,7 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{app_status, state};
-use crate::page::{FormResponse, Page, Section, redirect};
+use crate::page::{FormResponse, Page, Section, redirect, tabs};
 use crate::rights::Rights;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -42,6 +48,11 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         crons::routes(),
         add_cron::routes(),
         repository::routes(),
+        configuration::routes(),
+        access::routes(),
+        data::routes(),
+        files::routes(),
+        terminal::routes(),
         more::routes(),
     ]
     .into_iter()
@@ -49,16 +60,29 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 /// The tabs: path below that of the application, and label.
-pub(super) const TABS: [(&str, &str); 9] = [
+pub(super) const TABS: [(&str, &str); 12] = [
     ("", "Overview"),
     ("/logs", "Logs"),
     ("/releases", "Releases"),
     ("/settings", "Settings"),
+    ("/configuration", "Configuration"),
+    ("/access", "Access"),
     ("/services", "Services"),
     ("/domains", "Domains"),
     ("/crons", "Crons"),
     ("/repository", "Repository"),
+    ("/terminal", "Terminal"),
     ("/more", "More"),
+];
+
+/// The tabs that have nothing for a viewer.
+const DEVELOPER_TABS: [&str; 6] = [
+    "/settings",
+    "/configuration",
+    "/access",
+    "/repository",
+    "/terminal",
+    "/more",
 ];
 
 /// The part of the manual that explains a tab.
@@ -68,6 +92,9 @@ pub(super) fn manual_of(tab: &str) -> &'static str {
         "/logs" => "applications/logs.md",
         "/releases" => "applications/releases.md",
         "/settings" => "applications/settings.md",
+        "/configuration" => "start/console.md#changing-an-application",
+        "/access" => "applications/routing.md",
+        "/terminal" => "start/console.md#the-terminal",
         "/services" => "data/services.md",
         "/domains" => "applications/domains.md#domains",
         "/crons" => "applications/crons.md",
@@ -119,6 +146,9 @@ impl ApplicationPage {
     fn head(&self, tab: &str) -> Markup {
         let view = &self.view;
         let (tone, words) = app_status(view);
+        let shown = TABS
+            .into_iter()
+            .filter(|(path, _)| self.may_change() || !DEVELOPER_TABS.contains(path));
         html! {
             div .head {
                 h1 { (view.name) }
@@ -132,13 +162,7 @@ impl ApplicationPage {
                     }
                 }
             }
-            nav .tabs aria-label="Application" {
-                @for (path, name) in TABS {
-                    @if self.may_change() || !matches!(path, "/settings" | "/repository" | "/more") {
-                        a href=(self.path(path)) aria-current=[(path == tab).then_some("page")] { (name) }
-                    }
-                }
-            }
+            (tabs("Application", shown.map(|(path, name)| (self.path(path), name)), &self.path(tab)))
         }
     }
 }

@@ -7,30 +7,25 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::applications::LIST;
 use common::api::statistics::{APPLICATIONS, Point, StatisticsQuery};
-use common::api::{
-    ApplicationFilter, ApplicationView, CreateWorkspace, JobFilter, VersionState, jobs, workspaces,
-};
-use common::id::{ApplicationId, NodeId, WorkspaceStub};
+use common::api::{ApplicationFilter, ApplicationView, JobFilter, VersionState, jobs};
+use common::id::{ApplicationId, NodeId};
 use common::rights::UserRole;
 use common::size::ByteSize;
 use futures_util::future::join_all;
-use http::StatusCode;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
 use super::jobs::failed_deployment;
-use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{has_request_count, is_measured, sparkline};
 use crate::labels::{
     Tone, app_status, author, current, milli, missing, state, time, variant_label,
 };
-use crate::page::{FormResponse, Page, Section, form, page, redirect};
+use crate::page::{Page, Section, page};
 use crate::{Console, problems};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new()
-        .route("/", page(list))
-        .route("/workspaces", form(create_workspace))
+    Router::new().route("/", page(list))
 }
 
 /// The time that the small graphs cover, in seconds.
@@ -157,7 +152,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
         div .head {
             h1 { "Applications" }
             input type="search" placeholder="Filter" aria-label="Filter applications" data-filter="#list";
-            @if may_deploy { a .button href="/new" { "Deploy a repository" } }
+            @if may_deploy { a .button .main href="/new/catalog" { "New application" } }
         }
     });
     let page = page.live(
@@ -166,8 +161,11 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
             p .trouble { "The cluster has problems. " a href="/machines" { "View problems" } }
         } },
     );
+    let next_steps = super::administration::next_steps(&visitor, &rights).await;
     if views.is_empty() {
-        return Ok(page.live("list", empty_state(may_deploy)));
+        return Ok(page
+            .live("list", empty_state(may_deploy))
+            .live("setup", next_steps));
     }
     let page = page.live(
         "list",
@@ -179,46 +177,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
             }
         },
     );
-    if !rights.everywhere(UserRole::Operator) {
-        return Ok(page);
-    }
-    Ok(page.fixed(new_workspace()))
-}
-
-fn new_workspace() -> Markup {
-    html! {
-        details .below {
-            summary { "New workspace" }
-            form .inline method="post" action="/workspaces" {
-                label { "Name" input name="name" placeholder="Production" required; }
-                label { "Short name for hostnames" input name="stub" placeholder="live" autocapitalize="none" required; }
-                button { "Create" }
-            }
-        }
-    }
-}
-
-#[derive(Deserialize)]
-struct NewWorkspace {
-    name: String,
-    stub: String,
-}
-
-async fn create_workspace(visitor: Visitor, (): (), new: NewWorkspace) -> PageResult<FormResponse> {
-    let stub = WorkspaceStub::parse(new.stub.trim()).map_err(|error| {
-        Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "This short name cannot be part of a hostname.",
-            error.to_string(),
-        )
-    })?;
-    let request = CreateWorkspace {
-        name: new.name.trim().to_owned(),
-        stub,
-        tags: BTreeMap::new(),
-    };
-    visitor.change(&workspaces::CREATE, (), &request).await?;
-    redirect("/")
+    Ok(page.live("setup", next_steps))
 }
 
 fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Markup {
@@ -251,6 +210,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
                     th scope="row" {
                         a .row href={ "/apps/" (view.id) } { (view.name) }
                         @if has_workspaces { " " small { (view.workspace) } }
+                        @if let Some(url) = view.urls.first() { " " small .wide { (url.split('/').nth(2).unwrap_or(url)) } }
                     }
                     td {
                         @if view.current.is_some() || !row.has_failed_deployment { (state(*tone, words)) " " }
@@ -298,7 +258,7 @@ fn empty_state(may_deploy: bool) -> Markup {
                 h2 { "Deploy your first application" }
                 p { "Run this in your project's directory:" }
                 pre { "pm deploy" }
-                p { "Or " a href="/new" { "deploy a repository" } " from here." }
+                p { "Or " a href="/new/catalog" { "install a ready one" } ", or " a href="/new" { "deploy a repository" } "." }
             } @else {
                 p { "You do not have access to any applications yet. An administrator can grant it under " b { "Users" } "." }
             }

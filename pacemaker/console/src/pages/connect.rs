@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::entry::random_error;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{capitalized, non_empty};
-use crate::page::{FormResponse, Page, Section, field_error, form, page, redirect};
+use crate::page::{FormResponse, Page, field_error, form, page, redirect};
 use crate::{Console, session};
 
 /// The form's timeout for a fetch. A wrong address fails sooner; a large repository is followed on its own page.
@@ -78,9 +78,8 @@ async fn form_page(
     );
     let workspaces = workspaces?;
     let workspaces = rights?.workspaces_with(UserRole::Developer, &workspaces);
-    let page = Page::new(Section::Applications, "Deploy a repository")
-        .with_manual("start/console.md#deploying-a-repository")
-        .fixed(html! { h1 { "Deploy a repository" } });
+    let page = super::new_application::frame("/new")
+        .with_manual("start/console.md#deploying-a-repository");
     if workspaces.is_empty() {
         return Ok(page.fixed(
             html! { p .empty { "Only the developers of a workspace can deploy a repository." } },

@@ -13,10 +13,11 @@ use common::instance::InstanceState;
 use common::node::{Node, NodeState};
 use common::rights::UserRole;
 use common::size::ByteSize;
+use common::time::{Span, Timestamp};
 use maud::{Markup, html};
 
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, graph, sparkline};
+use crate::graph::{Line, TimeAxis, graph, sparkline};
 use crate::labels::{Tone, capitalized, milli, state, time, variant_label};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect, sentence};
 use crate::{Console, problems};
@@ -183,11 +184,16 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
             values: points.iter().map(value).collect(),
         }]
     };
+    let axis = TimeAxis {
+        from: Timestamp::default(),
+        length: Span::seconds(HOUR.last.unwrap_or_default()),
+        releases: Vec::new(),
+    };
     html! {
         div .graphs {
-            (graph("CPU", &line(|point| point.cpu_milli), milli))
-            (graph("Memory", &line(|point| point.cpu_milli.and(Some(point.memory))), |bytes| ByteSize(bytes).to_string()))
-            (graph("Free disk", &line(|point| point.cpu_milli.and(Some(point.disk_free))), |bytes| ByteSize(bytes).to_string()))
+            (graph("CPU", &axis, &line(|point| point.cpu_milli), milli))
+            (graph("Memory", &axis, &line(|point| point.cpu_milli.and(Some(point.memory))), |bytes| ByteSize(bytes).to_string()))
+            (graph("Free disk", &axis, &line(|point| point.cpu_milli.and(Some(point.disk_free))), |bytes| ByteSize(bytes).to_string()))
         }
     }
 }

@@ -17,7 +17,8 @@ use serde::Deserialize;
 use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::{Tone, state, time};
+use crate::fields::{field, parse};
+use crate::labels::{Tone, non_empty, state, time};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -52,6 +53,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         h2 { "Add a domain" }
         form .fields method="post" action=(app.path("/domains")) {
             label { "Hostname" input name="domain" placeholder="www.example.com" autocapitalize="none" spellcheck="false" required; }
+            (field("Redirect to", "redirect_to").placeholder("example.com").hint("Optional: sends its visitors to another hostname."))
             button .main { "Add" }
             p .hint { "Its DNS records must point to the routers. The next page checks them." }
         }
@@ -71,7 +73,7 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
     };
     html! {
         tr {
-            th scope="row" { (domain.name) }
+            th scope="row" { (domain.name) @if let Some(to) = &domain.redirect_to { small { "redirects to " (to) } } }
             td .wide {
                 @match domain.certified_until {
                     Some(until) if until < wall_clock() => { (state(Tone::Bad, "Certificate expired")) small { (time(until)) } }
@@ -97,6 +99,8 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
 #[derive(Deserialize)]
 struct DomainForm {
     domain: String,
+    #[serde(default)]
+    redirect_to: String,
 }
 
 impl DomainForm {
@@ -121,7 +125,10 @@ async fn to_all(Path(id): Path<ApplicationId>) -> Redirect {
 
 async fn add(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
     let domain = form.pattern()?;
-    let request = AddDomain::default();
+    let request = AddDomain {
+        redirect_to: non_empty(&form.redirect_to).map(parse).transpose()?,
+        ..AddDomain::default()
+    };
     visitor.change(&ADD, (id, domain), &request).await?;
     check(visitor, id, form).await
 }

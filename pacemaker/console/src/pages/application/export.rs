@@ -1,47 +1,64 @@
-//! Downloads the data of a service, as `pm service export` does.
+//! Downloads: the data of a service, as `pm service export` writes it, and its backups.
 
 use std::io;
 
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
-use common::api::runs::{RUN, RunEnd, RunRequest};
-use common::api::services::EXPORT;
-use common::frames::{FrameKind, Frames, frame};
+use common::api::runs::RunRequest;
+use common::api::services::{DOWNLOAD, EXPORT};
 use common::id::{ApplicationId, ServiceName};
-use common::instance::OUTPUT_TAIL_MAX_BYTES;
 use common::manifest::service::{ExportedData, database, exported_data};
-use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::commands::{ByteStream, FrameStream, bytes_of, input_frames, output_of};
 
 /// The program inside an application that runs the clients of services.
 const PM: &str = "/run/paasmaker/pm";
 
-type ByteStream = BoxStream<'static, io::Result<Bytes>>;
-
 pub(super) async fn download(
     visitor: Visitor,
     Path((id, service)): Path<(ApplicationId, ServiceName)>,
-) -> Response {
-    match export(&visitor, id, &service).await {
-        Ok((name, chunks)) => {
-            let headers = [
-                (CONTENT_TYPE, "application/octet-stream".to_owned()),
-                (
-                    CONTENT_DISPOSITION,
-                    format!("attachment; filename=\"{name}\""),
-                ),
-            ];
-            (headers, Body::from_stream(chunks.fuse())).into_response()
-        }
-        Err(refusal) => refusal.into_response(),
-    }
+) -> PageResult<Response> {
+    let (name, chunks) = export(&visitor, id, &service).await?;
+    attachment(&name, chunks).await
+}
+
+pub(super) async fn download_backup(
+    visitor: Visitor,
+    Path(names): Path<(ApplicationId, ServiceName, u64)>,
+) -> PageResult<Response> {
+    let body = visitor.stream(&DOWNLOAD, &names, Body::empty()).await?;
+    let chunks = body.into_data_stream().map_err(io::Error::other).boxed();
+    attachment(&format!("{}-{}.gz", names.1, names.2), chunks).await
+}
+
+/// A response that browsers save, and never render.
+pub(super) async fn attachment(name: &str, chunks: ByteStream) -> PageResult<Response> {
+    let encoded: String = name
+        .bytes()
+        .map(|byte| match byte {
+            b'.' | b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => {
+                char::from(byte).to_string()
+            }
+            _ => format!("%{byte:02X}"),
+        })
+        .collect();
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (
+            CONTENT_DISPOSITION,
+            format!("attachment; filename*=UTF-8''{encoded}"),
+        ),
+    ];
+    Ok((
+        headers,
+        Body::from_stream(await_first_chunk(chunks).await?.fuse()),
+    )
+        .into_response())
 }
 
 /// The name and contents of the file. A pacemaker exports what the service's client cannot read.
@@ -61,13 +78,11 @@ async fn export(
         chunks = first.into_data_stream().map_err(io::Error::other).boxed();
     }
     if exported_data(kind) != ExportedData::All {
-        chunks = chunks.chain(run(visitor, id, service).await?).boxed();
+        let client = run_client(visitor, &(id, service.clone()), "export", "").await?;
+        chunks = chunks.chain(output_of(client)).boxed();
     }
     let end = database(kind).map_or("tar.gz", |database| database.extension);
-    Ok((
-        format!("{}-{service}.{end}", view.name),
-        await_first_chunk(chunks).await?,
-    ))
+    Ok((format!("{}-{service}.{end}", view.name), chunks))
 }
 
 /// Waits for the first bytes, so that an early failure gets an error page instead of a broken file.
@@ -75,74 +90,36 @@ async fn await_first_chunk(mut chunks: ByteStream) -> PageResult<ByteStream> {
     while let Some(chunk) = chunks.next().await {
         match chunk {
             Ok(chunk) if chunk.is_empty() => {}
-            Ok(chunk) => return Ok(stream::iter([Ok(chunk)]).chain(chunks).boxed()),
-            Err(error) => {
-                return Err(Refusal::new(
-                    StatusCode::BAD_GATEWAY,
-                    "Could not export the service.",
-                    error.to_string(),
-                ));
-            }
+            Ok(chunk) => return Ok(bytes_of(chunk).chain(chunks).boxed()),
+            Err(error) => return Err(Refusal::command_failed(&error)),
         }
     }
-    Ok(chunks)
+    Ok(stream::empty().boxed())
 }
 
-/// The output of the service's client.
-async fn run(
-    visitor: &Visitor,
-    id: ApplicationId,
-    service: &ServiceName,
-) -> PageResult<ByteStream> {
-    let command = [PM, "service", "client", "export", service.as_str()];
-    let request = RunRequest {
-        command: command.map(str::to_owned).to_vec(),
+/// The request for a task of a service's client.
+pub(super) fn client_request(task: &str, service: &str) -> RunRequest {
+    RunRequest {
+        command: [PM, "service", "client", task, service]
+            .map(str::to_owned)
+            .to_vec(),
         instance_type: None,
         instance: None,
         keeps_output: true,
         skips_startup: true,
         terminal: None,
-    };
-    let begin = serde_json::to_vec(&request).unwrap_or_default();
-    let input = [
-        frame(FrameKind::Begin, &begin),
-        frame(FrameKind::InputEnd, &[]),
-    ]
-    .concat();
-    // Ending the request would end the command, so keep it open.
-    let input = stream::iter([Ok::<_, io::Error>(Bytes::from(input))]).chain(stream::pending());
-    let answer = visitor.stream(&RUN, &id, Body::from_stream(input)).await?;
-    let answer = answer.into_data_stream().map_err(io::Error::other);
-    let mut frames = Frames::default();
-    let mut errors = Vec::new();
-    let written = answer.map(move |chunk| {
-        frames.push(&chunk?);
-        let mut output = Vec::new();
-        while let Some((kind, content)) = frames.next_frame().map_err(io::Error::other)? {
-            match kind {
-                FrameKind::Output => output.extend(content),
-                FrameKind::Errors if errors.len() < OUTPUT_TAIL_MAX_BYTES => errors.extend(content),
-                FrameKind::End => check(&content, &errors)?,
-                FrameKind::Begin
-                | FrameKind::Input
-                | FrameKind::InputEnd
-                | FrameKind::Size
-                | FrameKind::Errors => {}
-            }
-        }
-        Ok(Bytes::from(output))
-    });
-    Ok(written.boxed())
+    }
 }
 
-/// Fails if the export failed, so that the download breaks off and is not mistaken for a complete file.
-fn check(end: &[u8], errors: &[u8]) -> io::Result<()> {
-    let end: RunEnd = serde_json::from_slice(end).map_err(io::Error::other)?;
-    if end.code == Some(0) {
-        return Ok(());
-    }
-    let stderr = String::from_utf8_lossy(errors);
-    Err(io::Error::other(
-        end.message.unwrap_or_else(|| stderr.trim().to_owned()),
-    ))
+/// Runs a task of a service's client, which reads this text.
+pub(super) async fn run_client(
+    visitor: &Visitor,
+    (id, service): &(ApplicationId, ServiceName),
+    task: &str,
+    input: &str,
+) -> PageResult<FrameStream> {
+    let request = client_request(task, service.as_str());
+    visitor
+        .run_in(*id, &request, input_frames(bytes_of(input.to_owned())))
+        .await
 }

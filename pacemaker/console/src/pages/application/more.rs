@@ -6,7 +6,7 @@ use axum::Router;
 use common::api::applications::{COPY, DELETE};
 use common::api::repositories::DISCONNECT;
 use common::api::runs::{START, StartRun};
-use common::api::{CopyRequest, NoQuery, workspaces};
+use common::api::{CopyRequest, NoQuery, definitions, workspaces};
 use common::id::{ApplicationId, InstanceTypeName};
 use common::rights::UserRole;
 use http::StatusCode;
@@ -16,6 +16,7 @@ use serde::Deserialize;
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::action;
 use crate::labels::current;
 use crate::page::{FormResponse, Page, form, page, redirect};
 
@@ -23,6 +24,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/more", page(show))
         .route("/apps/{application}/run", form(run))
+        .route("/apps/{application}/stop", form(stop))
+        .route("/apps/{application}/start", form(start))
         .route("/apps/{application}/copy", form(copy))
         .route("/apps/{application}/delete", form(delete))
 }
@@ -49,11 +52,19 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             section .card {
                 h2 { "Run a command" }
                 p .hint { "The command runs in a new instance with the same code, variables and services. "
-                    "For shell syntax, use " code { "sh -c '…'" } ". For a terminal, use " code { "pm run" } "." }
+                    "For shell syntax, use " code { "sh -c '…'" } ". For a program that asks questions, use the Terminal tab." }
                 form .inline method="post" action=(app.path("/run")) {
                     input .long name="command" aria-label="Command" placeholder="python manage.py migrate" autocomplete="off" autocapitalize="none" spellcheck="false" required;
                     select name="instance_type" aria-label="Instance type" { @for one in types { option value=(one.name) { (one.name) } } }
                     button { "Run" }
+                }
+            }
+            section .card {
+                h2 { "Stop and start" }
+                p .hint { "A stopped application keeps its data." }
+                div .actions {
+                    @if app.view.stopped.is_some() { (action(&app.path("/start"), "Start", "", &[])) }
+                    @else { (action(&app.path("/stop"), "Stop", &format!("Stop all instances and crons of {name}?"), &[])) }
                 }
             }
             @if !others.is_empty() {
@@ -102,6 +113,14 @@ async fn run(visitor: Visitor, id: ApplicationId, form: Command) -> PageResult<F
         instance_type: Some(form.instance_type),
     };
     redirect_to_job(&visitor.change(&START, id, &request).await?)
+}
+
+async fn stop(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
+    redirect_to_job(&visitor.change(&definitions::STOP, id, &()).await?)
+}
+
+async fn start(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
+    redirect_to_job(&visitor.change(&definitions::START, id, &()).await?)
 }
 
 async fn copy(

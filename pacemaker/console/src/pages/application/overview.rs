@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::{RESTART, ROLLBACK, SCALE};
+use common::api::definitions::{CodeRollback, ROLL_BACK_CODE};
 use common::api::statistics::{APPLICATIONS, Point, SeriesGrouping, Statistics, StatisticsQuery};
 use common::api::{
     InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest, VersionView, jobs,
@@ -12,15 +13,17 @@ use common::api::{
 use common::id::{ApplicationId, InstanceId, InstanceTypeName};
 use common::instance::{InstanceGoal, InstanceState};
 use common::size::ByteSize;
-use common::time::latency;
+use common::time::{Span, latency};
 use maud::{Markup, html};
+use pacemaker_client::tls::wall_clock;
 use serde::Deserialize;
 
+use super::parts::parts;
 use super::timeline::{EVENTS_SHOWN, timeline};
 use super::{ApplicationPage, alerts, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, graph, has_request_count, is_measured};
+use crate::graph::{Line, TimeAxis, graph, has_request_count, is_measured};
 use crate::labels::{Tone, count_running, milli, missing, state, time, variant_label};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 
@@ -29,15 +32,15 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}", page(show))
         .route("/apps/{application}/restart", form(restart))
         .route("/apps/{application}/rollback", form(roll_back))
+        .route("/apps/{application}/code-rollback", form(roll_back_code))
         .route("/apps/{application}/scale", form(scale))
 }
 
 /// The time that graphs cover.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Range {
     Minutes,
-    #[default]
     Hour,
     Day,
     Week,
@@ -57,14 +60,26 @@ impl Range {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 struct OverviewQuery {
-    #[serde(default)]
-    last: Range,
+    last: Option<Range>,
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> PageResult<Page> {
+    let app = ApplicationPage::of(&visitor, id).await?;
+    // An hour would be mostly empty for an application that is a few minutes old.
+    let first = app
+        .view
+        .versions
+        .last()
+        .filter(|version| version.number.0 == 1);
+    let is_new = first.is_some_and(|version| {
+        wall_clock().since(version.created) < Span::seconds(2 * Range::ALL[0].2)
+    });
+    let chosen = query
+        .last
+        .unwrap_or(if is_new { Range::Minutes } else { Range::Hour });
     let (_, _, last, step) = Range::ALL
         .into_iter()
-        .find(|(range, ..)| *range == query.last)
+        .find(|(range, ..)| *range == chosen)
         .unwrap_or(Range::ALL[1]);
     let statistics = StatisticsQuery {
         application: Some(id),
@@ -83,13 +98,12 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         limit: Some(EVENTS_SHOWN.into()),
         ..JobFilter::default()
     };
-    let (app, jobs, statistics, instances) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
+    let (jobs, statistics, instances) = tokio::join!(
         visitor.get(&jobs::LIST, (), &filter),
         visitor.best_effort(visitor.get(&APPLICATIONS, (), &statistics)),
         visitor.best_effort(visitor.get(&APPLICATIONS, (), &by_instance)),
     );
-    let (app, jobs) = (app?, jobs?);
+    let jobs = jobs?;
     let (alerts, timeline) = tokio::join!(
         Box::pin(alerts::alerts(&visitor, &app, &jobs)),
         Box::pin(timeline(&visitor, &app, &jobs)),
@@ -105,15 +119,16 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
     Ok(app
         .page("")
         .live("trouble", alerts)
+        .live("parts", parts(&app))
         .live(
             "graphs",
-            html! { @if has_graphs { (graphs(query.last, statistics.as_ref())) } },
+            html! { @if has_graphs { (graphs(chosen, statistics.as_ref(), &app.view.versions)) } },
         )
         .live("instances", versions(&app, &instance_usage(instances)))
         .live("timeline", timeline))
 }
 
-fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
+fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView]) -> Markup {
     let series = statistics.and_then(|statistics| statistics.series.first());
     let points = series
         .map(|series| series.points.as_slice())
@@ -136,6 +151,15 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
             values: points.iter().map(known).collect(),
         }]
     };
+    let axis = TimeAxis {
+        from: statistics.map_or_else(wall_clock, |statistics| statistics.from),
+        length: Span::seconds(seconds * points.len().saturating_sub(1) as u64),
+        releases: versions
+            .iter()
+            .filter(|one| !one.is_untried)
+            .map(|one| (one.created, one.number))
+            .collect(),
+    };
     let per_second = |count: u64| format!("{}/s", milli(count * 1000 / seconds));
     let traffic = |count: u64| format!("{}/s", ByteSize(count / seconds));
     html! {
@@ -145,20 +169,20 @@ fn graphs(range: Range, statistics: Option<&Statistics>) -> Markup {
             }
         }
         div .graphs {
-            (graph("Requests", &[
+            (graph("Requests", &axis, &[
                 line("", "first", |point| Some(point.requests)),
-                line("errors", "second", |point| Some(point.errors)),
+                line("errors", "errors", |point| Some(point.errors)),
             ], per_second))
-            (graph("Latency", &[
+            (graph("Latency", &axis, &[
                 line("median", "first", |point| point.median_us),
                 line("p95", "second", |point| point.p95_us),
             ], latency))
-            (graph("Traffic", &[
+            (graph("Traffic", &axis, &[
                 line("out", "first", |point| Some(point.bytes_out)),
                 line("in", "second", |point| Some(point.bytes_in)),
             ], traffic))
-            (graph("Memory", &usage(|point| point.memory), |bytes| ByteSize(bytes).to_string()))
-            (graph("CPU", &usage(|point| point.cpu_milli), milli))
+            (graph("Memory", &axis, &usage(|point| point.memory), |bytes| ByteSize(bytes).to_string()))
+            (graph("CPU", &axis, &usage(|point| point.cpu_milli), milli))
         }
         (missing(silent))
     }
@@ -280,6 +304,14 @@ async fn restart(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<
 
 async fn roll_back(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&ROLLBACK, id, &()).await?)
+}
+
+async fn roll_back_code(
+    visitor: Visitor,
+    id: ApplicationId,
+    request: CodeRollback,
+) -> PageResult<FormResponse> {
+    redirect_to_job(&visitor.change(&ROLL_BACK_CODE, id, &request).await?)
 }
 
 #[derive(Deserialize)]

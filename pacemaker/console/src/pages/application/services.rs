@@ -8,8 +8,8 @@ use axum::routing::post;
 use common::api::applications::ServiceView;
 use common::api::backups::{TestDepth, TestRestore};
 use common::api::services::{
-    BACK_UP, BackupPlan, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN, PlanRequest,
-    REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
+    BACK_UP, BackupPlan, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN,
+    PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
 };
 use common::api::standby::DatabaseActivity;
 use common::api::{NoQuery, NodeEntry, nodes};
@@ -24,9 +24,11 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::parts::title;
 use super::{ApplicationPage, adding, export, redirect_to_job, standby};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::action;
 use crate::labels::{Tone, pluralize, state, time};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 
@@ -40,6 +42,14 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/services-of", form(adding::share))
         .route(&format!("{one}/backup"), form(back_up))
         .route(&format!("{one}/export"), post(export::download))
+        .route(
+            &format!("{one}/backups/{{backup}}/download"),
+            post(export::download_backup),
+        )
+        .route(
+            &format!("{one}/backups/{{backup}}/delete"),
+            form(delete_backup),
+        )
         .route(&format!("{one}/restore"), form(restore))
         .route(&format!("{one}/plan"), form(plan))
         .route(&format!("{one}/rotate"), form(rotate))
@@ -112,7 +122,7 @@ fn card(
         section .card {
             div .head {
                 h2 { (service.name) }
-                span { (service.plugin) }
+                span { (title(service)) }
                 @if let Some(size) = size { span { (ByteSize(*size)) } }
                 @if !service.is_used { span .state .off { "Not used" } }
                 @if let Some(variable) = variable(service) { span .wide { "in " code { (variable) } } }
@@ -120,8 +130,14 @@ fn card(
                 span .space {}
                 @if may_change {
                     form method="post" action=(path("backup")) { button .quiet { "Back up now" } }
-                    @if !service.kind.as_ref().is_some_and(|kind| runs_in_image(kind.as_str())) {
+                    a .button .quiet href=(path("data")) { "Import or go back" }
+                    @let kind = service.kind.as_ref().map_or("", |kind| kind.as_str());
+                    @if !runs_in_image(kind) {
                         form method="post" action=(path("export")) data-stays { button .quiet { "Download" } }
+                    }
+                    @if kind == FILESYSTEM {
+                        a .button .quiet href=(path("files")) { "Files" }
+                    } @else if !runs_in_image(kind) {
                         form method="post" action=(path("rotate")) {
                             (confirmation(&format!("Change the password of {}? The application will restart.", service.name)))
                             button .quiet { "Change password" }
@@ -145,27 +161,38 @@ fn card(
             (standby::section(app, service, activity))
             (task_status(service))
             @for test in &service.tests { (test_restore(test)) }
-            @if !service.backups.is_empty() {
-                table .rows { tbody { @for backup in &service.backups {
-                    tr {
-                        th scope="row" {
-                            "Backup " (backup.number)
-                            @if let Some(expires) = backup.expires {
-                                " " span .hint { (backup.origin()) ", expires " (time(expires)) }
-                            }
-                        }
-                        td { (time(backup.at)) } td .wide { (ByteSize(backup.size).to_string()) }
-                        td .actions { @if may_change {
-                            form method="post" action=(path("restore")) {
-                                (confirmation(&format!("Replace all data in {} with backup {}? The application loses everything that it has written since.", service.name, backup.number)))
-                                input type="hidden" name="backup" value=(backup.number);
-                                button .quiet .danger data-confirm={ "Replace the data in " (service.name) } { "Restore" }
-                            }
-                        } }
-                    }
-                } } }
-            }
+            (backups(service, &path, may_change))
             @if may_change { (more_actions(service, &path, nodes)) }
+        }
+    }
+}
+
+fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bool) -> Markup {
+    html! {
+        @if !service.backups.is_empty() {
+            table .rows { tbody { @for backup in &service.backups {
+                @let own = |verb: &str| path(&format!("backups/{}/{verb}", backup.number));
+                tr {
+                    th scope="row" {
+                        "Backup " (backup.number)
+                        @if let Some(expires) = backup.expires {
+                            " " span .hint { (backup.origin()) ", expires " (time(expires)) }
+                        }
+                    }
+                    td { (time(backup.at)) } td .wide { (ByteSize(backup.size).to_string()) }
+                    td .actions { @if may_change {
+                        @if !backup.is_replaced_data() && backup.copy.is_none() {
+                            form method="post" action=(own("download")) data-stays { button .quiet { "Download" } }
+                        }
+                        (action(&own("delete"), "Delete", &format!("Delete backup {} of {}?", backup.number, service.name), &[]))
+                        form method="post" action=(path("restore")) {
+                            (confirmation(&format!("Replace all data in {} with backup {}? What is replaced is kept as a backup for a week.", service.name, backup.number)))
+                            input type="hidden" name="backup" value=(backup.number);
+                            button .quiet .danger data-confirm={ "Replace the data in " (service.name) } { "Restore" }
+                        }
+                    } }
+                }
+            } } }
         }
     }
 }
@@ -279,6 +306,16 @@ fn redirect_back(id: ApplicationId) -> PageResult<FormResponse> {
 async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&BACK_UP, names, &()).await?;
+    redirect_back(id)
+}
+
+async fn delete_backup(
+    visitor: Visitor,
+    names: (ApplicationId, ServiceName, u64),
+    _: NoQuery,
+) -> PageResult<FormResponse> {
+    let id = names.0;
+    visitor.change(&DELETE_BACKUP, names, &()).await?;
     redirect_back(id)
 }
 

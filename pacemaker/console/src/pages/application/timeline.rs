@@ -119,7 +119,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
     }
 }
 
-/// The button that returns to a version, if that version has worked.
+/// The menu that returns to a version, if that version has worked.
 fn roll_back(app: &ApplicationPage, version: &VersionView) -> Markup {
     let has_worked = !version.is_untried && version.retreat.is_none();
     if !app.may_change() || version.is_current || !has_worked {
@@ -133,9 +133,19 @@ fn roll_back(app: &ApplicationPage, version: &VersionView) -> Markup {
         format!("/versions/{number}/{}", VersionAction::Promote)
     };
     html! {
-        form method="post" action=(app.path(&action)) {
-            (confirmation(&format!("Roll back to release {number} and its settings?")))
-            button .quiet { "Roll back to here" }
+        details .menu name="timeline" {
+            summary aria-label={ "Actions for release " (number) } { "⋯" }
+            div {
+                form method="post" action=(app.path(&action)) {
+                    (confirmation(&format!("Roll back to release {number} and its settings?")))
+                    button .quiet { "Roll back to here" }
+                }
+                form method="post" action=(app.path("/code-rollback")) {
+                    (confirmation(&format!("Run the code of release {number} with the current settings?")))
+                    input type="hidden" name="release" value=(number);
+                    button .quiet { "Roll back only the code" }
+                }
+            }
         }
     }
 }

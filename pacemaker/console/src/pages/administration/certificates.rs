@@ -1,0 +1,130 @@
+//! The cluster's hostname, the certificates of all hostnames, and the authority that signs them.
+
+use std::sync::Arc;
+
+use axum::Router;
+use maud::html;
+use serde::Deserialize;
+
+use super::frame;
+use crate::Console;
+use crate::api_calls::Refusal;
+use crate::api_calls::{PageResult, Visitor};
+use crate::fields::{action, field, fields_form, joined, optional, parse, table};
+use crate::labels::{Tone, state, time};
+use crate::page::{FormResponse, Page, form, page, redirect, sentence};
+use common::api::certificates::{
+    ADD, AuthorityRequest, LIST, NewAuthority, NewCertificate, REMOVE, SET_AUTHORITY,
+};
+use common::api::{NoQuery, cluster};
+use common::rights::UserRole;
+
+const PATH: &str = "/admin/certificates";
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route(PATH, page(show).merge(form(add)))
+        .route("/admin/certificates/remove", form(remove))
+        .route("/admin/certificates/authority", form(set_authority))
+        .route("/admin/hostname", form(set_hostname))
+}
+
+async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
+    let (rights, all, cluster) = tokio::join!(
+        visitor.rights(),
+        visitor.get(&LIST, (), &NoQuery {}),
+        visitor.get(&cluster::VIEW, (), &NoQuery {}),
+    );
+    let rights = Some(rights?).filter(|rights| rights.everywhere(UserRole::Admin));
+    let (rights, all, cluster) = (rights.ok_or_else(Refusal::no_such_page)?, all?, cluster?);
+    let missing = all.missing.iter().map(|one| {
+        html! {
+            th scope="row" .value { (one.name) }
+            td { (state(Tone::Odd, "Missing")) small { (sentence(&one.why)) } }
+            td .actions {}
+        }
+    });
+    let present = all.certificates.iter().map(|one| html! {
+        @let names = Vec::from_iter(&one.names);
+        th scope="row" .value { (joined(&names, ", ")) }
+        td { (state(Tone::Good, if one.is_renewed { "Renewed automatically" } else { "Added" })) small { "expires " (time(one.until)) } }
+        td .actions { @if let Some(name) = names.first() {
+            (action("/admin/certificates/remove", "Remove", &format!("Remove the certificate of {name}?"), &[("hostname", name)]))
+        } }
+    });
+    let directory = all
+        .authority
+        .as_ref()
+        .and_then(|authority| authority.directory.as_deref());
+    Ok(frame(&rights, PATH)
+        .live("hostname", html! { p { "Applications get hostnames below " code { (cluster.hostname) } "." } })
+        .fixed(fields_form("/admin/hostname", "Use this domain", &[
+            field("Domain", "hostname").placeholder("apps.example.com").required().hint("First point a wildcard record for it to the routers. The old hostnames keep working."),
+        ]))
+        .live("certificates", html! {
+            h2 { "Certificates" }
+            (table(&["Hostnames", "State", ""], &missing.chain(present).collect::<Vec<_>>(), "No certificates yet."))
+            h2 { "Automatic certificates" }
+            p .hint { @if all.authority.is_some() { "They are signed by " (directory.unwrap_or("the cluster itself")) "." } @else { "They are off." } }
+        })
+        .fixed(html! {
+            (fields_form("/admin/certificates/authority", "Use this authority", &[
+                field("ACME directory", "directory").value(directory.unwrap_or(LETS_ENCRYPT)).required().hint("By using it, you accept its terms."),
+                field("Email address", "email").hint("Optional: for the authority's messages."),
+            ]))
+            h2 { "Add your own" }
+            (fields_form(PATH, "Add certificate", &[
+                field("Certificate chain (PEM)", "chain").lines(4).required(),
+                field("Private key (PEM)", "key").lines(4).required(),
+            ]))
+        }))
+}
+
+#[derive(Deserialize)]
+struct HostnameForm {
+    hostname: String,
+}
+
+async fn set_hostname(visitor: Visitor, (): (), form: HostnameForm) -> PageResult<FormResponse> {
+    visitor
+        .change(&cluster::SET_HOSTNAME, parse(&form.hostname)?, &())
+        .await?;
+    redirect(PATH)
+}
+
+async fn add(visitor: Visitor, (): (), certificate: NewCertificate) -> PageResult<FormResponse> {
+    visitor.change(&ADD, (), &certificate).await?;
+    redirect(PATH)
+}
+
+async fn remove(visitor: Visitor, (): (), form: HostnameForm) -> PageResult<FormResponse> {
+    visitor.change(&REMOVE, parse(&form.hostname)?, &()).await?;
+    redirect(PATH)
+}
+
+#[derive(Deserialize)]
+struct AuthorityForm {
+    directory: String,
+    email: String,
+}
+
+async fn set_authority(visitor: Visitor, (): (), form: AuthorityForm) -> PageResult<FormResponse> {
+    let authority = NewAuthority::Acme {
+        directory: form.directory.trim().to_owned(),
+        email: optional(&form.email),
+        roots: None,
+        port: None,
+        customer: None,
+    };
+    visitor
+        .change(
+            &SET_AUTHORITY,
+            (),
+            &AuthorityRequest {
+                authority: Some(authority),
+            },
+        )
+        .await?;
+    redirect(PATH)
+}

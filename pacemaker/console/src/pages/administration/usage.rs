@@ -1,0 +1,40 @@
+//! What each application has used in a month.
+
+use std::sync::Arc;
+
+use axum::Router;
+use maud::html;
+
+use super::frame;
+use crate::Console;
+use crate::api_calls::{PageResult, Visitor};
+use crate::fields::table;
+use crate::labels::milli;
+use crate::page::{Page, page};
+use common::api::usage::{USAGE, UsageQuery};
+
+const PATH: &str = "/admin/usage";
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new().route(PATH, page(show))
+}
+
+async fn show(visitor: Visitor, (): (), query: UsageQuery) -> PageResult<Page> {
+    let (rights, usage) = tokio::join!(visitor.rights(), visitor.get(&USAGE, (), &query));
+    let usage = usage?;
+    let gibibyte_hours =
+        |kibibyte_minutes: u64| milli(kibibyte_minutes.saturating_mul(1000) / (60 << 20));
+    let rows = usage.applications.iter().map(|one| {
+        html! {
+            th scope="row" { (one.name) small { (one.workspace) } }
+            td { (milli(one.used.cpu_ms / 3600)) }
+            td { (gibibyte_hours(one.used.memory_kib_minutes)) }
+            td { (gibibyte_hours(one.used.disk_kib_minutes)) }
+            td { (one.used.requests) }
+        }
+    });
+    Ok(frame(&rights?, PATH).fixed(html! {
+        form .inline { label { "Month (UTC)" input type="month" name="month" value=(usage.month) required; } button { "Show" } }
+        (table(&["Application", "CPU hours", "Memory, GiB hours", "Disk, GiB hours", "Requests"], &rows.collect::<Vec<_>>(), "Nothing was recorded for this month yet."))
+    }))
+}

@@ -1,0 +1,238 @@
+//! Workspaces, with their variables, limits and registries.
+
+use std::sync::Arc;
+
+use axum::Router;
+use maud::html;
+use serde::Deserialize;
+
+use super::frame;
+use crate::Console;
+use crate::api_calls::{PageResult, Visitor};
+use crate::fields::{action, field, fields_form, optional, parse, table};
+use crate::labels::non_empty;
+use crate::page::{FormResponse, Page, form, page, redirect};
+use common::api::registries::{self, NewRegistry};
+use common::api::workspaces::{CHANGE, CREATE, DELETE, LIMIT, LIST, WorkspaceChange};
+use common::api::{CreateWorkspace, NoQuery};
+use common::id::WorkspaceStub;
+use common::rights::UserRole;
+use common::secret::Secret;
+use common::workspace::{Workspace, WorkspaceLimits};
+use maud::Markup;
+use std::collections::BTreeMap;
+
+const PATH: &str = "/admin/workspaces";
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route(PATH, page(list).merge(form(create)))
+        .route("/admin/workspaces/{workspace}", page(show))
+        .route("/admin/workspaces/{workspace}/delete", form(delete))
+        .route(
+            "/admin/workspaces/{workspace}/variables",
+            form(set_variable),
+        )
+        .route("/admin/workspaces/{workspace}/limits", form(set_limits))
+        .route(
+            "/admin/workspaces/{workspace}/registries",
+            form(add_registry),
+        )
+        .route(
+            "/admin/workspaces/{workspace}/registries/{registry}/remove",
+            form(remove_registry),
+        )
+}
+
+async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
+    let (rights, all) = tokio::join!(visitor.rights(), visitor.get(&LIST, (), &NoQuery {}));
+    let (rights, all) = (rights?, all?);
+    let rows = all.iter().map(|one| html! {
+        @let (path, may_change) = (format!("{PATH}/{}", one.stub), rights.in_workspace(UserRole::Operator, &one.stub));
+        th scope="row" { @if may_change { a href=(path) { (one.name) } } @else { (one.name) } }
+        td { code { (one.stub) } }
+        td .actions { @if may_change { (action(&format!("{path}/delete"), "Delete", &format!("Delete the workspace {}?", one.name), &[])) } }
+    });
+    let page = frame(&rights, PATH).live(
+        "workspaces",
+        table(
+            &["Workspace", "Short name", ""],
+            &rows.collect::<Vec<_>>(),
+            "You have no workspace.",
+        ),
+    );
+    Ok(
+        page.fixed(html! { @if rights.everywhere(UserRole::Operator) {
+            h2 { "New workspace" }
+            (fields_form(PATH, "Create", &[
+                field("Name", "name").placeholder("Production").required(),
+                field("Short name for hostnames", "stub").placeholder("live").required(),
+            ]))
+        } }),
+    )
+}
+
+async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<Page> {
+    let (rights, all, registries) = tokio::join!(
+        visitor.rights(),
+        visitor.get(&LIST, (), &NoQuery {}),
+        visitor.get(&registries::LIST, stub.clone(), &NoQuery {}),
+    );
+    let (rights, registries) = (rights?, registries?);
+    let workspace = all?
+        .into_iter()
+        .find(|one| one.stub == stub && rights.in_workspace(UserRole::Operator, &stub));
+    let workspace = workspace.ok_or_else(crate::api_calls::Refusal::no_such_page)?;
+    let path = |rest: &str| format!("{PATH}/{stub}/{rest}");
+    let registries = registries.iter().map(|one| html! {
+        th scope="row" { (one.registry) @if let Some(mirror) = &one.mirror { small { "through " (mirror) } } }
+        td { (one.username.as_deref().unwrap_or("–")) }
+        td .actions { (action(&path(&format!("registries/{}/remove", one.registry)), "Remove", &format!("Remove {}?", one.registry), &[])) }
+    });
+    let WorkspaceLimits {
+        instances,
+        memory,
+        services,
+    } = workspace.limits;
+    let [instances, services] =
+        [instances, services].map(|limit| limit.map(|count| count.to_string()).unwrap_or_default());
+    let memory = memory
+        .map(|bytes| (bytes >> 20).to_string())
+        .unwrap_or_default();
+    Ok(frame(&rights, PATH)
+        .fixed(html! { h2 { "Variables of " (workspace.name) } p .hint { "Each of its applications gets them with its next release." } })
+        .live("variables", variables(&workspace, &path("variables")))
+        .fixed(html! {
+            (fields_form(&path("variables"), "Set variable", &[field("Name", "name").required(), field("Value", "value"), field("Secret", "secret").checkbox()]))
+            h2 { "Registries" }
+        })
+        .live("registries", table(&["Registry", "Username", ""], &registries.collect::<Vec<_>>(), "Images are pulled without a login."))
+        .fixed(html! {
+            (fields_form(&path("registries"), "Add registry", &[
+                field("Registry", "registry").placeholder("ghcr.io").required(),
+                field("Mirror", "mirror").hint("Optional: the host to ask instead."),
+                field("Username", "username"),
+                field("Token", "password").input("password").hint("Every developer of the workspace can read it."),
+            ]))
+            @if rights.everywhere(UserRole::Admin) {
+                h2 { "Limits" }
+                (fields_form(&path("limits"), "Set limits", &[
+                    field("Instances", "instances").value(&instances).placeholder("No limit"),
+                    field("Memory in MiB", "memory").value(&memory).placeholder("No limit"),
+                    field("Services", "services").value(&services).placeholder("No limit"),
+                ]))
+            }
+        }))
+}
+
+fn variables(workspace: &Workspace, path: &str) -> Markup {
+    let plain = workspace
+        .variables
+        .iter()
+        .map(|(name, value)| (name, Some(value)));
+    let rows = plain.chain(workspace.secrets.iter().map(|name| (name, None))).map(|(name, value)| html! {
+        th scope="row" { code { (name) } }
+        td .value { @match value { Some(value) => code { (value) }, None => em { "secret" } } }
+        td .actions { (action(path, "Remove", &format!("Remove {name}?"), &[("name", name.as_str()), ("secret", if value.is_none() { "yes" } else { "" })])) }
+    });
+    table(
+        &["Variable", "Value", ""],
+        &rows.collect::<Vec<_>>(),
+        "No variables yet.",
+    )
+}
+
+fn back(stub: &WorkspaceStub) -> PageResult<FormResponse> {
+    redirect(format!("{PATH}/{stub}"))
+}
+
+#[derive(Deserialize)]
+struct WorkspaceForm {
+    name: String,
+    stub: String,
+}
+
+async fn create(visitor: Visitor, (): (), form: WorkspaceForm) -> PageResult<FormResponse> {
+    let request = CreateWorkspace {
+        name: form.name.trim().to_owned(),
+        stub: parse(&form.stub)?,
+        tags: BTreeMap::new(),
+    };
+    visitor.change(&CREATE, (), &request).await?;
+    redirect(PATH)
+}
+
+async fn delete(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<FormResponse> {
+    visitor.change(&DELETE, stub, &()).await?;
+    redirect(PATH)
+}
+
+#[derive(Deserialize)]
+struct VariableForm {
+    name: String,
+    /// None removes the variable.
+    value: Option<String>,
+    #[serde(default)]
+    secret: String,
+}
+
+async fn set_variable(
+    visitor: Visitor,
+    stub: WorkspaceStub,
+    form: VariableForm,
+) -> PageResult<FormResponse> {
+    let (name, mut change) = (parse(&form.name)?, WorkspaceChange::default());
+    if form.secret.is_empty() {
+        change.variables.insert(name, form.value);
+    } else {
+        change.secrets.insert(name, form.value.map(Secret::new));
+    }
+    visitor.change(&CHANGE, stub.clone(), &change).await?;
+    back(&stub)
+}
+
+async fn set_limits(
+    visitor: Visitor,
+    stub: WorkspaceStub,
+    form: BTreeMap<String, String>,
+) -> PageResult<FormResponse> {
+    let limit = |name: &str| {
+        form.get(name)
+            .and_then(|text| non_empty(text))
+            .map(parse::<u64>)
+            .transpose()
+    };
+    let limits = WorkspaceLimits {
+        instances: limit("instances")?,
+        memory: limit("memory")?.map(|mebibytes| mebibytes.saturating_mul(1 << 20)),
+        services: limit("services")?,
+    };
+    visitor.change(&LIMIT, stub.clone(), &limits).await?;
+    back(&stub)
+}
+
+async fn add_registry(
+    visitor: Visitor,
+    stub: WorkspaceStub,
+    mut registry: NewRegistry,
+) -> PageResult<FormResponse> {
+    registry.mirror = registry.mirror.as_deref().and_then(optional);
+    registry.username = registry.username.as_deref().and_then(optional);
+    registry
+        .password
+        .take_if(|password| password.reveal().is_empty());
+    visitor
+        .change(&registries::ADD, stub.clone(), &registry)
+        .await?;
+    back(&stub)
+}
+
+async fn remove_registry(
+    visitor: Visitor,
+    names: (WorkspaceStub, String),
+    _: NoQuery,
+) -> PageResult<FormResponse> {
+    let stub = names.0.clone();
+    visitor.change(&registries::REMOVE, names, &()).await?;
+    back(&stub)
+}

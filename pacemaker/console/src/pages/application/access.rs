@@ -1,0 +1,147 @@
+//! Changes that take effect without a release: passwords for visitors, maintenance, and log drains.
+
+use std::sync::Arc;
+
+use axum::Router;
+use common::api::NoQuery;
+use common::api::log_drains::{self, NewLogDrain};
+use common::api::rules::{self, RuleChange};
+use common::id::{ApplicationId, LogDrainId};
+use common::secret::Secret;
+use maud::html;
+use serde::Deserialize;
+
+use super::ApplicationPage;
+use crate::Console;
+use crate::api_calls::{PageResult, Visitor};
+use crate::fields::{action, field, fields_form, optional, parse_all, table};
+use crate::labels::{Tone, state};
+use crate::page::{FormResponse, Page, form, page, redirect};
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/apps/{application}/access", page(show))
+        .route("/apps/{application}/access/password", form(set_password))
+        .route(
+            "/apps/{application}/access/maintenance",
+            form(set_maintenance),
+        )
+        .route("/apps/{application}/log-drains", form(add_drain))
+        .route(
+            "/apps/{application}/log-drains/{drain}/remove",
+            form(remove_drain),
+        )
+}
+
+async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
+    let (app, rules, drains) = tokio::join!(
+        ApplicationPage::of(&visitor, id),
+        visitor.get(&rules::VIEW, id, &NoQuery {}),
+        visitor.get(&log_drains::LIST, id, &NoQuery {}),
+    );
+    let (app, rules, drains) = (app?, rules?, drains?);
+    if !app.may_change() {
+        return Ok(app
+            .page("/access")
+            .fixed(html! { p .empty { "Only developers can change the access." } }));
+    }
+    let [password, maintenance, drain] =
+        ["/access/password", "/access/maintenance", "/log-drains"].map(|path| app.path(path));
+    let users = rules.users.iter().map(|user| html! {
+        th scope="row" { (user) }
+        td .actions { (action(&password, "Remove", &format!("Remove the password of {user}? Without any, everyone gets in."), &[("user", user)])) }
+    });
+    let drains = drains.iter().map(|one| html! {
+        th scope="row" .value { (one.receiver) }
+        td .actions { (action(&format!("{drain}/{}/remove", one.id), "Remove", &format!("Stop sending the output to {}?", one.receiver), &[])) }
+    });
+    Ok(app
+        .page("/access")
+        .fixed(html! { h2 { "Passwords for visitors" } })
+        .live("passwords", table(&["Visitor", ""], &users.collect::<Vec<_>>(), "Visitors need no password."))
+        .fixed(fields_form(&password, "Set password", &[
+            field("Visitor's name", "user").required(),
+            field("Password", "password").input("password").required(),
+        ]))
+        .live("maintenance", html! {
+            h2 { "Maintenance" }
+            @if rules.maintenance.is_some() {
+                div .actions { (state(Tone::Odd, "Visitors get the maintenance page")) (action(&maintenance, "End maintenance", "", &[("end", "yes")])) }
+            } @else {
+                (fields_form(&maintenance, "Begin maintenance", &[
+                    field("Addresses that still get in", "allow").placeholder("203.0.113.7"),
+                    field("Page", "page").lines(2).hint("HTML. Without it, visitors get a plain page."),
+                ]))
+            }
+            h2 { "Log drains" }
+            (table(&["Receiver", ""], &drains.collect::<Vec<_>>(), "The output is not sent anywhere."))
+        })
+        .fixed(fields_form(&drain, "Add log drain", &[
+            field("Receiver's address", "url").placeholder("syslog+tls://logs.example.com:6514").required(),
+        ])))
+}
+
+fn back(id: ApplicationId) -> PageResult<FormResponse> {
+    redirect(format!("/apps/{id}/access"))
+}
+
+#[derive(Deserialize)]
+struct PasswordForm {
+    user: String,
+    password: Option<Secret>,
+}
+
+async fn set_password(
+    visitor: Visitor,
+    id: ApplicationId,
+    PasswordForm { user, password }: PasswordForm,
+) -> PageResult<FormResponse> {
+    visitor
+        .change(&rules::CHANGE, id, &RuleChange::Password { user, password })
+        .await?;
+    back(id)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct MaintenanceForm {
+    end: Option<String>,
+    allow: String,
+    page: String,
+}
+
+async fn set_maintenance(
+    visitor: Visitor,
+    id: ApplicationId,
+    form: MaintenanceForm,
+) -> PageResult<FormResponse> {
+    let change = match form.end {
+        Some(_) => RuleChange::MaintenanceOff {},
+        None => RuleChange::MaintenanceOn {
+            allow: parse_all(&form.allow)?,
+            hold: None,
+            retry_after: None,
+            page: optional(&form.page),
+        },
+    };
+    visitor.change(&rules::CHANGE, id, &change).await?;
+    back(id)
+}
+
+async fn add_drain(
+    visitor: Visitor,
+    id: ApplicationId,
+    drain: NewLogDrain,
+) -> PageResult<FormResponse> {
+    visitor.change(&log_drains::ADD, id, &drain).await?;
+    back(id)
+}
+
+async fn remove_drain(
+    visitor: Visitor,
+    names: (ApplicationId, LogDrainId),
+    _: NoQuery,
+) -> PageResult<FormResponse> {
+    visitor.change(&log_drains::REMOVE, names, &()).await?;
+    back(names.0)
+}

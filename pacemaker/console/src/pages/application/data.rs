@@ -1,0 +1,111 @@
+//! Replacing the data of a service: with a file, with a dump, or with that of an earlier time.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::response::Response;
+use axum::routing::post;
+use common::api::NoQuery;
+use common::api::recovery::ARCHIVE;
+use common::id::{ApplicationId, ServiceName};
+use maud::html;
+use serde::Deserialize;
+
+use super::ApplicationPage;
+use crate::Console;
+use crate::api_calls::{PageResult, Visitor};
+use crate::commands::{Step, command_form, read_upload, respond};
+use crate::fields::field;
+use crate::labels::time;
+use crate::page::{Page, confirmation, page};
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new().route(
+        "/apps/{application}/services/{service}/data",
+        page(show).merge(post(run)),
+    )
+}
+
+async fn show(
+    visitor: Visitor,
+    names: (ApplicationId, ServiceName),
+    _: NoQuery,
+) -> PageResult<Page> {
+    let (app, service) = (
+        ApplicationPage::of(&visitor, names.0).await?,
+        names.1.clone(),
+    );
+    let page = app
+        .page("/services")
+        .with_manual("data/backups.md#restores");
+    if !app.may_change() {
+        return Ok(page.fixed(html! { p .empty { "Only developers can replace data." } }));
+    }
+    // Only a managed PostgreSQL has an archive.
+    let windows = visitor
+        .get(&ARCHIVE, names, &NoQuery {})
+        .await
+        .map(|archive| archive.windows)
+        .unwrap_or_default();
+    let form = |task: &str, button: &str, input: crate::fields::Field<'_>| {
+        let question = format!(
+            "Change the data of {service}? What is replaced is kept as a backup for a week."
+        );
+        command_form(
+            &app.path(&format!("/services/{service}/data")),
+            &html! {
+                (confirmation(&question))
+                input type="hidden" name="task" value=(task);
+                (input.required())
+                div .actions { button { (button) } }
+            },
+        )
+    };
+    Ok(page.fixed(html! {
+        h2 { "Import into " (service) }
+        p .hint { "Tables and files with the same names are replaced, and everything else stays." }
+        (form("import", "Import", field("Dump or archive", "file").input("file").hint("SQL, the output of pg_dump, or a tar.gz for a directory.")))
+        h2 { "Restore a file" }
+        p .hint { "All data is replaced." }
+        (form("restore", "Upload and restore", field("Downloaded backup", "file").input("file")))
+        @if !windows.is_empty() {
+            h2 { "Go back to a time" }
+            @for window in &windows {
+                p .hint { "Any time from " (time(window.from)) " until " @if window.is_open { "now" } @else { (time(window.until)) } "." }
+            }
+            (form("recover", "Go back", field("Time", "to").input("datetime-local").hint("In the time zone of this device.")))
+        }
+    }))
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "task", rename_all = "snake_case")]
+enum DataForm {
+    Import,
+    Restore,
+    Recover { to: String },
+}
+
+async fn run(
+    visitor: Visitor,
+    Path((id, service)): Path<(ApplicationId, ServiceName)>,
+    body: Body,
+) -> PageResult<Response> {
+    let (form, file) = read_upload(body).await?;
+    let app = ApplicationPage::of(&visitor, id).await?;
+    let step = match form {
+        DataForm::Import => Step::new(&["service", "import"]),
+        DataForm::Restore => Step::new(&["service", "restore", "--yes", "--file=-"]),
+        DataForm::Recover { to } => {
+            Step::new(&["service", "restore", "--yes", &format!("--to={to}")])
+        }
+    };
+    let step = step
+        .option("workspace", app.view.workspace.as_str())
+        .operands(&[&app.view.name, service.as_str()]);
+    let link = ready(Some((app.path("/services"), "All services")));
+    Ok(respond(visitor, vec![step.reading(file)], link))
+}
