@@ -1,5 +1,6 @@
 //! The console, in the system's browser.
 
+mod endpoints;
 mod second_factor;
 
 use std::io::Read as _;
@@ -18,7 +19,7 @@ use tokio::process::Command;
 use crate::repositories::{Forge, PASSWORD};
 
 /// How long a day may take: a browser and some deployments without optimisation, beside other tests.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn scripts_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/console")
@@ -66,6 +67,34 @@ async fn everyday_console_tasks_work_in_a_browser() -> Result<()> {
     // Through the router, as from any other machine.
     let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
     run_script("day", &dev, &[&base, &invitation, &forge.url]).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn first_day_needs_only_a_browser() -> Result<()> {
+    require(&[
+        need::NODE,
+        need::CHROMIUM,
+        need::PLAYWRIGHT,
+        need::POSTGRES,
+        need::VENV,
+    ]);
+    let dev = DevProcess::start().await?;
+    let archive = dev.directory().join("shop.tar.gz");
+    let mut tar = Command::new("tar");
+    tar.current_dir(scripts_dir()).arg("czf").arg(&archive);
+    ensure!(
+        tar.args(["app.py", "manifest.yml"])
+            .status()
+            .await?
+            .success()
+    );
+    let invitation = invite(&dev, "grace").await?;
+
+    let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
+    let arguments = [&base, &invitation, &*archive.to_string_lossy()];
+    run_script("first-day", &dev, &arguments).await?;
     dev.mark_passed();
     Ok(())
 }

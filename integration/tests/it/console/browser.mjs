@@ -1,4 +1,6 @@
 // The system's browser, for stories that a person would tell of the console.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";
 
@@ -61,4 +63,35 @@ export async function accept(page, link, password) {
   await page.getByLabel("Password", { exact: true }).fill(password);
   await page.getByLabel("Repeat password").fill(password);
   await press(page, "Sign in");
+}
+
+/// Follows the link with exactly this name.
+export async function follow(page, name) {
+  await page.getByRole("link", { name, exact: true }).first().click();
+}
+
+/// Presses a button, and confirms its question.
+export async function confirm(page, name) {
+  await press(page, name);
+  await page.locator("dialog button.main").click();
+}
+
+/// Checks a page with axe: wide and light, and narrow and dark. With PM_SCREENSHOTS, saves pictures in that directory.
+export async function inspect(page, modules) {
+  await page.waitForLoadState("load");
+  await page.evaluate(readFileSync(`${modules}/node_modules/axe-core/axe.min.js`, "utf8"));
+  const name = new URL(page.url()).pathname.replaceAll("/", "-");
+  for (const [width, colorScheme] of [[390, "dark"], [1280, "light"]]) {
+    await page.setViewportSize({ width, height: 800 });
+    await page.emulateMedia({ colorScheme });
+    const directory = process.env.PM_SCREENSHOTS;
+    if (directory) await page.screenshot({ path: `${directory}/${width}${name}.png`, fullPage: true });
+    const faults = await page.evaluate(async () => {
+      const { violations } = await axe.run({ preload: false, resultTypes: ["violations"] });
+      const all = violations.flatMap((one) => one.nodes.map((node) => `${one.id}: ${node.html} ${node.failureSummary}`));
+      return document.documentElement.scrollWidth > innerWidth ? [...all, "wider than the screen"] : all;
+    });
+    if (directory) for (const fault of faults) console.error(name, width, fault);
+    else assert.deepEqual(faults, [], `${page.url()} at ${width} pixels`);
+  }
 }

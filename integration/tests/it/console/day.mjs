@@ -22,7 +22,7 @@ await tell(modules, pictures, async (open) => {
   await press(page, "Sign out");
   await signIn(page, base, "grace", PASSWORD);
 
-  await page.getByRole("link", { name: "Deploy a repository" }).first().click();
+  await page.getByRole("link", { name: "deploy a repository" }).click();
   await page.getByLabel("Repository URL").fill(repository);
   await page.getByLabel("Application name").fill("my shop");
   await press(page, "Deploy");
@@ -53,7 +53,7 @@ await tell(modules, pictures, async (open) => {
   assert.match(await page.title(), /^Applying TILL/);
   await page.getByRole("link", { name: "Applications" }).click();
   await page.locator(".state.bad", { hasText: "Deployment failed" }).waitFor();
-  await page.getByRole("link", { name: "shop" }).click();
+  await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.locator("#trouble .log", { hasText: "there is no till" }).waitFor();
   await press(page, "Keep release 1 running");
   await page.locator("#trouble .trouble").waitFor({ state: "hidden" });
@@ -87,14 +87,15 @@ await tell(modules, pictures, async (open) => {
   await set(page, "SIGN", "closed for ever", "done");
   await front.reload();
   assert.equal(await front.textContent("body"), "closed for ever");
-  await page.getByRole("link", { name: "shop" }).first().click();
+  await page.getByRole("link", { name: "shop", exact: true }).first().click();
+  await page.getByLabel("Actions for release 1").click();
   await press(page, "Roll back to here");
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
   await page.locator("#job .state", { hasText: "done" }).waitFor();
   await front.reload();
   assert.equal(await front.textContent("body"), "open");
 
-  await page.getByRole("link", { name: "shop" }).first().click();
+  await page.getByRole("link", { name: "shop", exact: true }).first().click();
   await page.getByRole("link", { name: "Settings" }).click();
   await page.getByText("Set several variables").click();
   await page.getByLabel("One variable per line").fill("# what Heroku had\nexport LEVEL='debug'\nPORT=5000\nSIGN=open late");
@@ -103,7 +104,7 @@ await tell(modules, pictures, async (open) => {
   await page.locator("#job .state", { hasText: "done" }).waitFor();
   await front.reload();
   assert.equal(await front.textContent("body"), "open late");
-  await page.getByRole("link", { name: "shop" }).first().click();
+  await page.getByRole("link", { name: "shop", exact: true }).first().click();
   await page.getByRole("link", { name: "Settings" }).click();
   await page.getByRole("row", { name: "SIGN" }).getByRole("link", { name: "Edit" }).click();
   assert.equal(await page.getByLabel("Value").inputValue(), "open late");
@@ -129,9 +130,9 @@ await tell(modules, pictures, async (open) => {
   const link = await page.locator("[data-copy]").textContent();
   const colleague = await open({ viewport: { width: 390, height: 800 }, colorScheme: "dark" });
   await accept(colleague, link, PASSWORD);
-  await colleague.getByRole("link", { name: "shop" }).waitFor();
+  await colleague.getByRole("link", { name: "shop", exact: true }).waitFor();
   assert.equal(await colleague.getByText("hello").count(), 0);
-  await colleague.getByRole("link", { name: "shop" }).click();
+  await colleague.getByRole("link", { name: "shop", exact: true }).click();
   await colleague.locator("#head .state", { hasText: "Running" }).waitFor();
   assert.equal(await colleague.getByRole("button", { name: "Restart" }).count(), 0);
   await colleague.goto(`${base}/new`);
@@ -153,7 +154,7 @@ await tell(modules, pictures, async (open) => {
 
   // An open page follows what others do, and ends with the rights of who looks.
   await colleague.goto(`${base}/`);
-  await colleague.getByRole("link", { name: "shop" }).waitFor();
+  await colleague.getByRole("link", { name: "shop", exact: true }).waitFor();
   await page.getByRole("link", { name: "All users" }).click();
   await page.getByRole("row", { name: "omar" }).getByRole("button", { name: "Remove" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();

@@ -1,0 +1,89 @@
+//! The endpoints that change something and that no page calls, each with its reason.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+
+/// The reasons, each with its endpoints: the module of `common::api`, and the constant.
+const UNUSED: [(&str, &str); 8] = [
+    (
+        "A page runs `pm`, which calls it.",
+        "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN \
+         imports::FINISH packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
+    ),
+    (
+        "The Configuration page makes this change through a document.",
+        "definitions::SET keep::CHANGE",
+    ),
+    (
+        "Only nodes call it.",
+        "instances::ROUTER_PROBES jobs::APPEND_LOG logs::HEART_SEARCH logs::ROUTER_SEARCH network::REPORT_TUNNEL \
+         nodes::CLOCK nodes::JOIN nodes::REGISTER nodes::RENEW nodes::REPORT nodes::SHUTDOWN runs::HEART_RUN",
+    ),
+    (
+        "Other programs call it.",
+        "git::RECEIVE registries::HOOK repositories::HOOK sessions::OPEN_CONSOLE",
+    ),
+    (
+        "It is part of work on the machines, which needs a terminal anyway.",
+        "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER cluster_backups::CREATE \
+         cluster_backups::END_SCHEDULE moves::START network::CHANGE network::SET_ADDRESSES nodes::READMIT offers::CHECK \
+         offers::PUT offers::REMOVE runtimes::INSTALL",
+    ),
+    (
+        "It discards data without a backup, which should not take only a click.",
+        "applications::DELETE_WITHOUT_BACKUP services::REMOVE_WITHOUT_BACKUP upgrades::DELETE_OLD_DATA",
+    ),
+    (
+        "A mistake can lock everyone out of the console.",
+        "cluster::FORGET_HOSTNAME users::SET_PROVIDER",
+    ),
+    (
+        "It has no page yet.",
+        "applications::REBUILD backups::BACK_UP_SET backups::RESTORE_SET definitions::PUBLISH \
+         definitions::SET_PREVIEWS definitions::UNDELETE dns::REMOVE dns::SET rules::SET_WEIGHT upgrades::UPGRADE",
+    ),
+];
+
+/// The name and the text of each source file below a directory.
+fn sources(directory: &Path) -> Result<Vec<(String, String)>> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            all.extend(sources(&path)?);
+        } else if let Some(name) = path.file_stem() {
+            all.push((name.to_string_lossy().into(), fs::read_to_string(&path)?));
+        }
+    }
+    Ok(all)
+}
+
+#[test]
+fn each_endpoint_without_a_page_has_a_reason() -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let pages = sources(&root.join("pacemaker/console/src"))?;
+    let is_used = |module: &str, name: &str| {
+        pages.iter().any(|(_, text)| {
+            let mut words = text.split(|one: char| !one.is_alphanumeric() && one != '_');
+            text.contains(&format!("{module}::")) && words.any(|word| word == name)
+        })
+    };
+    let mut unused = BTreeSet::new();
+    for (module, text) in sources(&root.join("common/src/api"))? {
+        for item in text.split("pub const ").skip(1) {
+            let (name, rest) = item.split_once(": ").unwrap_or_default();
+            let (_, method) = rest.split_once("Endpoint::").unwrap_or_default();
+            let reads = method.starts_with("get") || method.starts_with("head");
+            if rest.starts_with("Endpoint<") && !reads && !is_used(&module, name) {
+                unused.insert(format!("{module}::{name}"));
+            }
+        }
+    }
+
+    let listed = UNUSED.iter().flat_map(|(_, all)| all.split_whitespace());
+    assert_eq!(unused, listed.map(str::to_owned).collect());
+    Ok(())
+}
