@@ -30,6 +30,7 @@ await tell(modules, pictures, async (open) => {
   // What was typed is still there.
   assert.equal(await page.getByLabel("Repository URL").inputValue(), repository);
   await page.getByLabel("Application name").fill("shop");
+  await page.getByLabel("Variables").fill("TOWN=Perth");
   await press(page, "Deploy");
   // The forge wants a password, and the reason is below the address.
   await page.locator("label:has([name=url]) + [role=alert]").waitFor();
@@ -82,7 +83,8 @@ await tell(modules, pictures, async (open) => {
   await page.locator(".log div", { hasText: '"GET / HTTP' }).first().waitFor();
   // A release that does not come up changes nothing.
   await page.getByRole("link", { name: "Settings" }).click();
-  await page.getByText("No variables yet").waitFor();
+  await page.getByRole("row", { name: "TOWN" }).waitFor();
+  assert.equal(await page.getByRole("row", { name: "TILL" }).count(), 0);
 
   await set(page, "SIGN", "closed for ever", "done");
   await front.reload();

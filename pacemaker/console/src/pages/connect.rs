@@ -16,7 +16,9 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::entry::random_error;
+use super::new_application::{needs_fields, needs_steps};
 use crate::api_calls::{PageResult, Visitor};
+use crate::commands::collect;
 use crate::labels::{capitalized, non_empty};
 use crate::page::{FormResponse, Page, field_error, form, page, redirect};
 use crate::{Console, session};
@@ -43,6 +45,8 @@ struct RepositoryForm {
     private_key: String,
     known_hosts: String,
     previews: String,
+    database: String,
+    variables: String,
 }
 
 impl RepositoryForm {
@@ -107,6 +111,7 @@ async fn form_page(
             }
             (below("workspace"))
             label { "Branch" input name="branch" value=(values.branch) placeholder="main branch" autocapitalize="none"; }
+            (needs_fields())
             details open[!values.directory.is_empty() || !values.manifest.is_empty()] {
                 summary { "Repository with several applications" }
                 label { "Directory" input name="directory" value=(values.directory) placeholder="backend" autocapitalize="none"; }
@@ -151,6 +156,14 @@ async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<Fo
         name: Some(application.to_string()),
     };
     let existing = visitor.get(&LIST, (), &filter).await?.pop();
+    for step in needs_steps(&workspace, &application, &new.variables, &new.database) {
+        if existing.as_ref().is_some_and(|one| one.current.is_some()) {
+            let reason =
+                "This application exists: change its variables and databases on its own pages.";
+            return show_error("application", reason.to_owned()).await;
+        }
+        collect(visitor.run_pm(step).await?).await?;
+    }
     let url = new.url.trim().to_owned();
     let request = ConnectRepository {
         workspace,
@@ -180,7 +193,7 @@ async fn connect(visitor: Visitor, (): (), new: RepositoryForm) -> PageResult<Fo
         return follow(id, after);
     };
     if existing.is_none() {
-        // This deletes the application that was just created.
+        // This deletes the application that was just created, unless it has variables or a database.
         visitor.change(&DISCONNECT, id, &()).await?;
     }
     show_error("url", reason(&cause)).await

@@ -179,13 +179,20 @@ fn questions(recipe: &Recipe) -> Markup {
 
 /// The fields for what the plan lacks, or has wrong.
 fn corrections() -> Markup {
+    html! {
+        (field("Start command", "command").placeholder("As in the plan").hint("Of the type web. %(port)d is its port."))
+        (field("Port", "port").placeholder("As in the plan"))
+        (needs_fields())
+    }
+}
+
+/// The fields for a database and variables.
+pub(super) fn needs_fields() -> Markup {
     let databases = KINDS
         .iter()
         .filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
     html! {
-        (field("Database", "database").choice([("", "As in the plan")].into_iter().chain(databases)))
-        (field("Start command", "command").placeholder("As in the plan").hint("Of the type web. %(port)d is its port."))
-        (field("Port", "port").placeholder("As in the plan"))
+        (field("Database", "database").choice([("", "What the project needs")].into_iter().chain(databases)))
         (field("Variables", "variables").lines(2).placeholder("NAME=value").hint("One per line. They are stored as secrets."))
     }
 }
@@ -212,21 +219,8 @@ async fn deploy(visitor: Visitor, Path(source): Path<Source>, body: Body) -> Pag
         step(&[verb, if is_plan { "--dry-run" } else { "--yes" }]).option(naming, name.as_str())
     };
     let of_files = |step: Step, files: ByteStream| step.operands(&[name.as_str()]).reading(files);
-    let variables = optional(value("variables")).map(|lines| {
-        step(&["env", "import"])
-            .operands(&[name.as_str(), "-"])
-            .reading(bytes_of(lines))
-    });
-    let database = non_empty(value("database")).map(|plugin| {
-        step(&["service", "create"])
-            .option("plugin", plugin)
-            .operands(&[name.as_str(), "db"])
-    });
-    let mut steps: Vec<Step> = variables
-        .into_iter()
-        .chain(database)
-        .filter(|_| !is_plan)
-        .collect();
+    let mut steps = needs_steps(&workspace, &name, value("variables"), value("database"));
+    steps.retain(|_| !is_plan);
     steps.push(match source {
         Source::Catalog => {
             let answers = fields.iter().filter_map(|(key, answer)| {
@@ -260,6 +254,27 @@ async fn deploy(visitor: Visitor, Path(source): Path<Source>, body: Body) -> Pag
         let view = finder.get(&LIST, (), &filter).await.ok()?.pop()?;
         Some((format!("/apps/{}", view.id), "Open the application"))
     }))
+}
+
+/// The commands that store the values of [`needs_fields`].
+pub(super) fn needs_steps(
+    workspace: &WorkspaceStub,
+    name: &ApplicationName,
+    variables: &str,
+    plugin: &str,
+) -> Vec<Step> {
+    let step = |words: &[&str]| Step::new(words).option("workspace", workspace.as_str());
+    let variables = optional(variables).map(|lines| {
+        step(&["env", "import"])
+            .operands(&[name.as_str(), "-"])
+            .reading(bytes_of(lines))
+    });
+    let database = non_empty(plugin).map(|plugin| {
+        step(&["service", "create"])
+            .option("plugin", plugin)
+            .operands(&[name.as_str(), "db"])
+    });
+    variables.into_iter().chain(database).collect()
 }
 
 /// Refuses a form that would replace an application, and stores its command and port. `pm set` cannot do that before
