@@ -1,6 +1,7 @@
 //! A move that a user aborts between its two passes.
 
 use anyhow::{Context as _, Result, ensure};
+use common::assignment::{TEMPORARY_COPY, copy_directory};
 use integration::{ALL_ROLES, NamespaceCluster, TestApp, eventually};
 use serde_json::json;
 
@@ -37,7 +38,9 @@ async fn an_aborted_move_leaves_nothing_on_its_target_and_can_be_repeated() -> R
     );
     let arriving = cluster
         .data(target)
-        .join(format!("heart/data/{id}/@replaced/@arriving"));
+        .join(format!("heart/data/{id}/@replaced"))
+        .join(copy_directory(TEMPORARY_COPY));
+    let has_copy = || std::fs::read_dir(&arriving).is_ok_and(|mut all| all.next().is_some());
     let command = format!("service move shop --yes --to {}", cluster.node(target)?);
 
     let (moved, aborted) = tokio::join!(pm(&command), async {
@@ -56,16 +59,13 @@ async fn an_aborted_move_leaves_nothing_on_its_target_and_can_be_repeated() -> R
                 .then_some(job)
         });
         let job = job.await?;
-        ensure!(arriving.exists());
+        ensure!(has_copy());
         pm(&format!("job abort {job}")).await
     });
 
     aborted?;
     ensure!(moved.is_err_and(|error| error.to_string().contains("was aborted")));
-    eventually("the copy is deleted", async || {
-        (!arriving.exists()).then_some(())
-    })
-    .await?;
+    eventually("the copy is deleted", async || (!has_copy()).then_some(())).await?;
     std::fs::write(gate, "")?;
     cluster.wait_for_exactly("shop", 1, &[target]).await?;
     pm(&command).await?;
