@@ -128,7 +128,7 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
 }
 
 #[tokio::test]
-async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
+async fn soak_interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
     let servers = Servers::boot(3).await?;
     close_firewall(&servers, "one", "22").await?;
     close_firewall(&servers, "two", "22, 4250").await?;

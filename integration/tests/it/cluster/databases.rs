@@ -63,7 +63,8 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()> {
+async fn soak_database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()>
+{
     require(&[need::POSTGRES]);
     let mut cluster = start().await?;
     cluster

@@ -136,7 +136,7 @@ async fn first_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Resu
 }
 
 #[tokio::test]
-async fn second_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+async fn soak_second_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
     check_interop(Released::SECOND).await
 }
 
