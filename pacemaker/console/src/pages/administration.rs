@@ -79,7 +79,7 @@ fn frame(rights: &Rights, path: &str) -> Page {
         )
 }
 
-/// What an administrator has yet to set up in a new cluster.
+/// The remaining setup steps of a new cluster, for administrators.
 pub(super) async fn next_steps(visitor: &Visitor, rights: &Rights) -> Markup {
     if !rights.everywhere(UserRole::Admin) {
         return html! {};

@@ -1,4 +1,4 @@
-//! What each application has used in a month.
+//! The monthly usage of each application.
 
 use std::sync::Arc;
 
