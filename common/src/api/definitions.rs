@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::settings::SettingChange;
 use super::{Endpoint, JobStarted, Json, NoQuery};
 use crate::id::{ApplicationId, ApplicationName, InstanceTypeName, VersionNumber, WorkspaceStub};
+use crate::manifest::overrides::Overrides;
 use crate::rights::UserRole;
 
 /// Override keys of the manifest, or change the image.
@@ -18,6 +19,14 @@ pub const SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<Defined>>
 )
 .role(UserRole::Developer)
 .compared();
+
+/// The values of the keys that can be overridden, by instance type.
+pub const VALUES: Endpoint<ApplicationId, NoQuery, (), Json<Overrides>> = Endpoint::get(
+    "/v1/applications/{application}/configuration",
+    "read the configuration",
+    "Show the command, port, health path, limits and scaling that the current release has, by instance type",
+)
+.role(UserRole::Developer);
 
 /// Run the code of an earlier release with the current settings.
 pub const ROLL_BACK_CODE: Endpoint<ApplicationId, NoQuery, Json<CodeRollback>, Json<JobStarted>> =

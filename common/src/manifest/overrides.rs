@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::tree::{Content, Entry, Node, Scalar};
+use crate::application::{InstanceTypeSpec, Program};
 use crate::id::InstanceTypeName;
+use crate::size::ByteSize;
 
 /// The values by key, for each instance type.
 pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
@@ -44,6 +46,37 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
             "`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`"
         )),
     }
+}
+
+/// The values that a type has for the usual keys, for people to read. Keys without a value are left out.
+#[must_use]
+pub fn values_of(spec: &InstanceTypeSpec) -> BTreeMap<String, String> {
+    fn text(value: Option<impl ToString>) -> Option<String> {
+        value.map(|value| value.to_string())
+    }
+    let command = match &spec.runtime.program {
+        Program::Command { launch_command } => Some(launch_command.clone()),
+        Program::Image(image) => image.command.clone(),
+        Program::Environment | Program::Static { .. } | Program::Unsupported => None,
+    };
+    let (limits, scale) = (&spec.limits, spec.scale.as_ref());
+    let cores = limits.cpu_milli.map(|milli| f64::from(milli) / 1000.0);
+    [
+        ("command", command),
+        ("port", text(spec.sandbox.port)),
+        ("health", text(spec.health.as_ref().map(|one| &one.path))),
+        ("limits.memory", text(limits.memory.map(ByteSize))),
+        ("limits.cpu", text(cores)),
+        ("limits.disk", text(limits.disk.map(ByteSize))),
+        ("scale.min", text(scale.map(|one| one.min))),
+        ("scale.max", text(scale.map(|one| one.max))),
+        ("sleep", text(spec.sleep)),
+        ("start_timeout", text(Some(spec.start_timeout))),
+        ("exclusive", text(Some(spec.exclusive))),
+    ]
+    .into_iter()
+    .filter_map(|(key, value)| Some((key.to_owned(), value?)))
+    .collect()
 }
 
 /// The tree with the overrides of the types that it has.

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use common::api::definitions::{
     CodeRollback, Defined, PUBLISH, PreviewsRequest, PublishRequest, ROLL_BACK_CODE, SET,
-    SET_PREVIEWS, START, STOP, SetRequest, UNDELETE, UndeleteRequest,
+    SET_PREVIEWS, START, STOP, SetRequest, UNDELETE, UndeleteRequest, VALUES,
 };
 use common::api::settings::SettingChange;
 use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
+use common::manifest::overrides::{Overrides, values_of};
 use common::protocol::ProtocolVersion;
 use common::rights::UserRole;
 use common::secret::Secret;
@@ -34,6 +35,7 @@ use super::{Api, images, keep};
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&SET, set),
+        typed(&VALUES, values),
         typed(&ROLL_BACK_CODE, roll_back_code),
         typed(&STOP, |api, call: Call<ApplicationId>| {
             set_stopped(
@@ -122,6 +124,16 @@ pub(super) fn defined(outcome: &Outcome) -> Defined {
     Defined {
         jobs: Vec::from_iter(job_started(outcome, Vec::new())),
     }
+}
+
+async fn values(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Overrides> {
+    api.read(|state| {
+        let version = find(state, call.path)?.0.current_or_newest();
+        let types = version.iter().flat_map(|one| &one.spec.instance_types);
+        Ok(types
+            .map(|one| (one.name.clone(), values_of(one)))
+            .collect())
+    })
 }
 
 async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> ApiResult<Defined> {

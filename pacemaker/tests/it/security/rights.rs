@@ -218,6 +218,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("put", applications::SCALE.path, User(Developer)),
     ("post", applications::ACT_ON_VERSION.path, User(Developer)),
     ("post", definitions::SET.path, User(Developer)),
+    ("get", definitions::VALUES.path, User(Developer)),
     ("post", definitions::ROLL_BACK_CODE.path, User(Developer)),
     ("post", definitions::STOP.path, User(Developer)),
     ("post", definitions::START.path, User(Developer)),
