@@ -94,7 +94,9 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
             require_developer()?;
         }
         Verb::Status(status) if status.catalog.is_given() => require_developer()?,
-        Verb::Install(_) | Verb::Git(GitVerb::Answer(_)) => require_developer()?,
+        Verb::Install(_) | Verb::Git(GitVerb::Answer(_) | GitVerb::Plan { .. }) => {
+            require_developer()?;
+        }
         Verb::Service(ServiceVerb::Tunnel(tunnel)) => {
             return with_connection(global, tunnel, service::explain_forwarding);
         }

@@ -102,6 +102,9 @@ pub(crate) struct DeployArguments {
     /// Print the job, and return immediately instead of waiting.
     #[arg(long)]
     pub(crate) detach: bool,
+    /// For the console's plan: the start command that it will set if the user deploys.
+    #[arg(long, hide = true, value_name = "COMMAND")]
+    pub(crate) assume_command: Option<String>,
     /// The commit that must still be current when the deployment begins, because the new one follows it.
     #[arg(skip)]
     pub(crate) follows: Option<String>,

@@ -41,6 +41,15 @@ pub(crate) enum GitVerb {
         #[arg(long)]
         folder: bool,
     },
+    /// Show what deploying a repository would do; standard input has its address and credentials.
+    #[command(hide = true)]
+    Plan {
+        /// The application.
+        application: ApplicationName,
+        /// The start command that the console will set if the user deploys.
+        #[arg(long, value_name = "COMMAND")]
+        assume_command: Option<String>,
+    },
     /// Deploy what is pushed; started by git.
     #[command(hide = true)]
     Receive(hook::PushedArguments),
@@ -68,6 +77,10 @@ pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> CommandResu
         GitVerb::Serve(arguments) => receiver::serve(arguments, global).await,
         GitVerb::Answer(arguments) => receiver::handle_push(arguments, global).await,
         GitVerb::Fetch { application, .. } => fetch::run(application, global).await,
+        GitVerb::Plan {
+            application,
+            assume_command,
+        } => fetch::plan(application, assume_command.clone(), global).await,
         GitVerb::Receive(arguments) => hook::run(arguments, global).await,
     }
 }

@@ -45,6 +45,7 @@ impl RecognitionOptions<'_> {
             types: BTreeMap::new(),
             databases: BTreeSet::new(),
             service_variables: BTreeSet::new(),
+            start_command: None,
         };
         Self {
             runtimes: &[],
@@ -192,7 +193,7 @@ impl ApproachArguments {
 
 /// Lists the files below a directory, level by level, so that the limit only costs deep ones. Skips what cannot be
 /// read: packing reports it.
-fn list(top: &Path) -> BTreeSet<String> {
+pub(crate) fn list(top: &Path) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let mut directories = VecDeque::from([(String::new(), 1)]);
     let mut entries_left = PATHS_MAX;

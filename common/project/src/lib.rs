@@ -354,7 +354,9 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
     }
     if draft.processes.is_empty() {
-        return Err(no_processes_error(source, is_known));
+        let process = configured_process(source, is_known)
+            .ok_or_else(|| no_processes_error(source, is_known))?;
+        draft.processes.push(process);
     }
     check_names(&draft)?;
     // These platforms have their own conventions.
@@ -362,6 +364,23 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         needs::add(source, &mut draft);
     }
     Ok(draft)
+}
+
+/// The web process with the command that a user has set for the application, unless this looks like the wrong directory.
+fn configured_process(source: &Source<'_>, is_known: bool) -> Option<draft::Process> {
+    let command = source.existing?.start_command.as_ref()?;
+    let names_a_file = |path: &String| command.contains(path.as_str());
+    if !(source.paths.iter().any(names_a_file)
+        || is_known && application_directories(source).is_empty())
+    {
+        return None;
+    }
+    let program = draft::Program::Shell(command.replace("%(port)d", "$PORT").replace("%%", "%"));
+    Some(draft::Process::new(
+        draft::WEB,
+        program,
+        "the application's configuration",
+    ))
 }
 
 /// Adds the `Dockerfile` and the compose file. Returns true if they also say how to build the project.
@@ -395,13 +414,18 @@ fn check_names(draft: &Draft) -> Result<(), Unknown> {
     equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.reason, second.reason, first.name))))
 }
 
-/// The reason why nothing would run, with one next step.
-fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
+/// The directories near the top that look like applications.
+fn application_directories<'a>(source: &Source<'a>) -> BTreeSet<&'a str> {
     let marked = source.paths.iter().filter_map(|path| path.rsplit_once('/'));
     let marked = marked.filter(|(directory, file)| {
         MARKER_FILES.contains(file) && directory.matches('/').count() < 2
     });
-    let directories: BTreeSet<&str> = marked.map(|(directory, _)| directory).collect();
+    marked.map(|(directory, _)| directory).collect()
+}
+
+/// The reason why nothing would run, with one next step.
+fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
+    let directories = application_directories(source);
     let named: Vec<String> = directories
         .iter()
         .take(NAMED_MAX)

@@ -45,6 +45,8 @@ pub struct Existing {
     pub databases: BTreeSet<String>,
     /// The variables that those set.
     pub service_variables: BTreeSet<String>,
+    /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
+    pub start_command: Option<String>,
 }
 
 /// A type of an application's current release.

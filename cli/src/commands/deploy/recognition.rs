@@ -2,13 +2,15 @@
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
 use common::api::{ApplicationView, runtimes};
-use project::{Approach, ComposeOptions};
+use common::id::ApplicationName;
+use project::{Approach, ComposeOptions, Existing};
 
 use super::{DeployArguments, deploy_action, find, needs};
+use crate::commands::definitions;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::{self, Manifest};
-use crate::projects::recognition::{ApproachArguments, RecognitionOptions};
+use crate::projects::recognition::{self, ApproachArguments, RecognitionOptions};
 
 pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> CommandResult<Manifest> {
     let directory = &arguments.directory;
@@ -45,16 +47,22 @@ pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> Comman
             {
                 return Err(error);
             }
-            manifest::detect(
-                action,
-                directory,
-                arguments.name.as_ref(),
-                RecognitionOptions {
-                    existing: None,
+            let name = arguments.name.as_ref();
+            let detect = |existing| {
+                let options = RecognitionOptions {
+                    existing,
                     ..RecognitionOptions::new(Approach::Language)
-                },
-            )
-            .map_err(|_| error)
+                };
+                manifest::detect(action, directory, name, options)
+            };
+            // A named application may also have a start command that the project lacks. Any file stands in for it.
+            let configured = Existing {
+                start_command: name.and_then(|_| recognition::list(directory).into_iter().next()),
+                ..Existing::default()
+            };
+            detect(None)
+                .or_else(|_| detect(Some(&configured)))
+                .map_err(|_| error)
         }),
     }
 }
@@ -72,30 +80,46 @@ pub(super) async fn fit_runtimes(
     let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
     let name = &manifest.checked.spec.application;
-    let (existing, is_planned) =
+    let (mut existing, is_planned) =
         needs::existing(connection, name, before.as_ref(), &action).await?;
     let approach = arguments
         .approach
         .chosen()
         .unwrap_or_else(|| approach_of(before.as_ref()));
-    let detect = |flags: &ApproachArguments| {
+    let detect = |flags: &ApproachArguments, existing: &Existing| {
         let options = RecognitionOptions {
             runtimes: &runtimes,
             approach,
-            existing: Some(&existing).filter(|_| is_planned),
+            existing: Some(existing).filter(|_| is_planned),
             compose: ComposeOptions {
-                existing: Some(&existing),
+                existing: Some(existing),
                 ..flags.options().compose
             },
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
     };
-    let detected = detect(&arguments.approach)?;
+    let detected = match detect(&arguments.approach, &existing) {
+        Err(error) => {
+            existing.start_command = match &arguments.assume_command {
+                None if before.is_some() => start_command(connection, name).await,
+                assumed => assumed.clone(),
+            };
+            detect(&arguments.approach, &existing).map_err(|_| error)?
+        }
+        Ok(detected) => detected,
+    };
     connection.progress.clear();
     let chosen = arguments
         .approach
         .ask_for_site(&detected.settings.site_choices, &action)?;
-    chosen.map_or(Ok(detected), |flags| detect(&flags))
+    chosen.map_or(Ok(detected), |flags| detect(&flags, &existing))
+}
+
+/// The command that overrides that of `web`. A cluster that is too old to say has none.
+async fn start_command(connection: &Connection, name: &ApplicationName) -> Option<String> {
+    let document = definitions::fetch(connection, Some(name)).await.ok()?;
+    let mut overrides = document.applications.into_values().next()?.set;
+    overrides.remove(&"web".parse().ok()?)?.remove("command")
 }
 
 /// The way in which an application has been built so far.

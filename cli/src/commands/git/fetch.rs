@@ -1,5 +1,6 @@
 //! A task of the cluster: fetches a repository, deploys it, and reports the outcome to the forge.
 
+use std::io::{self, Read as _};
 use std::time::Duration;
 
 use common::forge::{Progress, Status, path_of};
@@ -10,14 +11,16 @@ use common::revision::Revision;
 use super::failed;
 use crate::commands::deploy::{self, DeployArguments, DeployOutput};
 use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::projects::revision;
-use crate::projects::source::{Credentials, RemoteRevision};
+use crate::projects::source::{Credentials, RemoteRevision, Source, is_repository};
 use crate::terminal::output::Output;
 use crate::terminal::progress::write_stderr;
 
 /// The variable that says what to fetch.
 const REQUEST_VARIABLE: &str = "PM_FETCH";
+/// The largest request on standard input: far more than a private key.
+const REQUEST_MAX_BYTES: u64 = 1 << 20;
 /// How long to wait for the forge; the deployment does not depend on it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,13 +30,8 @@ pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments)
     let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());
     let request =
         request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
-    let wanted = RemoteRevision {
-        address: &request.url,
-        branch: request.branch.as_deref(),
-        commit: None,
-        credentials: &Credentials::from_keys(&request.keys, &request.url)?,
-    };
-    let mut source = wanted.fetch().map_err(needs_password)?;
+    let next = "`pm repository connect` with `--user NAME` asks for a token with read access";
+    let mut source = fetch(&request, next)?;
     let revision = revision::detect(&source.directory);
     let reporter = Reporter {
         request: &request,
@@ -69,14 +67,48 @@ pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments)
     deployed.map(drop)
 }
 
-/// Suggests credentials if the repository refuses access.
-fn needs_password(error: CommandError) -> CommandError {
-    let patterns = ["could not read Username", "Authentication failed"];
-    if !patterns.iter().any(|sign| error.reason.contains(sign)) {
-        return error;
+/// The dry run of the console's form, which keeps the credentials out of the arguments.
+pub(super) async fn plan(
+    application: &ApplicationName,
+    assume_command: Option<String>,
+    global: &GlobalArguments,
+) -> CommandResult {
+    let action = format!("fetch the repository of `{application}`");
+    let request = serde_json::from_reader(io::stdin().take(REQUEST_MAX_BYTES));
+    let request: FetchTask =
+        request.map_err(|_| failed(&action, &"this command is only for the console"))?;
+    if !is_repository(&request.url) {
+        return Err(failed(
+            &action,
+            &"its address must begin like `https://` or `git@`",
+        ));
     }
-    // A preview is in another workspace than the application that must be connected.
-    error.next("`pm repository connect` with `--user NAME` asks for a token with read access")
+    let mut source = fetch(&request, "enter the credentials under “Private repository”")?;
+    let arguments = DeployArguments {
+        assume_command,
+        ..DeployArguments::for_folder(application, &mut source, &request.folder)?
+    };
+    let mut global = global.clone();
+    global.review.is_dry_run = true;
+    deploy::run_source(&source, &arguments, &global).await
+}
+
+/// Fetches the repository of a task. `next` is the advice if it refuses access.
+fn fetch(request: &FetchTask, next: &str) -> CommandResult<Source> {
+    let wanted = RemoteRevision {
+        address: &request.url,
+        branch: request.branch.as_deref(),
+        commit: None,
+        credentials: &Credentials::from_keys(&request.keys, &request.url)?,
+    };
+    wanted.fetch().map_err(|error| {
+        let patterns = ["could not read Username", "Authentication failed"];
+        if patterns.iter().any(|sign| error.reason.contains(sign)) {
+            error.next(next)
+        } else {
+            error
+        }
+    })
 }
 
 /// Reports the status of a commit to a forge.

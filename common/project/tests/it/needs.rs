@@ -108,6 +108,25 @@ fn what_the_user_has_set_is_left_alone() {
 }
 
 #[test]
+fn a_configured_command_counts_only_if_no_file_names_a_program() {
+    let existing = Existing {
+        start_command: Some("python serve.py %(port)d".to_owned()),
+        ..Existing::default()
+    };
+
+    let unclear = plan_for(
+        &[("requirements.txt", "bottle"), ("serve.py", "")],
+        &existing,
+    );
+    let clear = plan_for(&django("Django", SETTINGS), &existing);
+
+    assert_has(&unclear, &["python serve.py $PORT", "requirements.txt"]);
+    assert_has(&clear, &["!serve.py"]);
+    let monorepo = [("README.md", ""), ("backend/requirements.txt", "bottle")];
+    assert!(detect_with(&monorepo, &[], Approach::Best, Some(&existing)).is_err());
+}
+
+#[test]
 fn an_existing_service_gets_the_variables() {
     let services = [("paasmaker.service.postgres".to_owned(), "main".to_owned())];
     let existing = Existing {
