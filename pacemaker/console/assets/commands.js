@@ -52,5 +52,9 @@ async function runCommand(form, button) {
   status.className = hasFailed ? "trouble" : "state good";
   status.textContent = hasFailed ? end.failure || "This has failed. Correct the form, and try again." : "Done";
   if (end.link) result.append(element("a", { className: "button", href: end.link[0], textContent: end.link[1] }));
+  form.querySelector("[data-after-plan]")?.toggleAttribute("hidden", hasFailed || button?.name !== "plan");
   release(form);
 }
+
+// A plan holds only for the input that it was made from.
+document.addEventListener("input", ({ target }) => target.form?.querySelector("[data-after-plan]")?.setAttribute("hidden", ""));

@@ -31,6 +31,14 @@ function filter() {
   }
 }
 
+// Scrolls menus that are wider than the screen to the current page.
+function centerTabs(within) {
+  for (const link of within.querySelectorAll("nav [aria-current]")) {
+    const [own, menu] = [link, link.parentElement].map((one) => one.getBoundingClientRect());
+    link.parentElement.scrollLeft += own.left - menu.left - (menu.width - own.width) / 2;
+  }
+}
+
 // Moves on to the page that this one was waiting for.
 function moveOn(within) {
   const link = within.querySelector("a[data-go]");
@@ -91,6 +99,7 @@ function replace(markup) {
   hideDismissed(next);
   moveOn(next);
   old.replaceWith(next);
+  centerTabs(next);
   if (focus >= 0) next.querySelectorAll("a, button, summary")[focus]?.focus({ preventScroll: true });
   filter();
 }
@@ -226,7 +235,7 @@ async function send(form, button) {
   const page = new DOMParser();
   let refusal = "Could not reach the cluster. Try again in a moment.";
   let below = null;
-  for (const old of document.querySelectorAll(".refusal")) old.remove();
+  for (const old of document.querySelectorAll(".refusal, .saved")) old.remove();
   try {
     const answer = await fetch(action, { method: "POST", body: fields });
     if (answer.redirected) {
@@ -236,8 +245,12 @@ async function send(form, button) {
         location.assign(answer.url);
         return;
       }
-      form.reset();
+      // A form that shows current values keeps the new ones, unless its part is about to be replaced.
+      const addsSomething = [...form.elements].some((one) => one.required && one.defaultValue === "");
+      if (addsSomething || form.closest(".part[id]")) form.reset();
       release(form);
+      const saved = Object.assign(document.createElement("span"), { className: "state good saved", role: "status", textContent: "Saved" });
+      form.querySelector(":scope > .actions")?.append(saved);
       // A part is not updated while one of its fields has the focus.
       form.querySelector("input:focus")?.blur();
       catchUp();
@@ -248,6 +261,7 @@ async function send(form, button) {
       // This page cannot be loaded again.
       document.querySelector("main").replaceWith(main);
       tellTimes(main);
+      centerTabs(main);
       scrollTo(0, 0);
       return;
     }
@@ -302,6 +316,7 @@ document.addEventListener("submit", (event) => {
   // Prevents a second submission. This happens later because disabled buttons are not sent.
   setTimeout(() => { for (const button of form.querySelectorAll("button")) button.disabled = true; });
 });
+addEventListener("resize", () => centerTabs(document));
 addEventListener("pageshow", () => release(document));
 document.addEventListener("focusout", () => setTimeout(catchUp));
 document.addEventListener("input", (event) => { if (event.target.matches("[data-filter]")) filter(); });
@@ -324,6 +339,7 @@ document.addEventListener("click", async (event) => {
 });
 
 moveOn(document);
+centerTabs(document);
 hideDismissed(document);
 tellTimes(document);
 setInterval(() => tellTimes(document), 10000);

@@ -25,8 +25,9 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::api_calls::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::invalid;
+use crate::labels::capitalized;
 use crate::page::{live, read_fields};
 
 /// The most bytes in the fields of a form, which may include a compose file.
@@ -123,39 +124,66 @@ pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(
     Ok((read_fields(&fields)?, file.boxed()))
 }
 
-/// Runs commands until one fails, and responds with their output. `link` finds the page to visit afterwards.
-pub(crate) fn respond(
+/// The output below a form, while its work runs.
+pub(crate) struct Transcript {
+    pub(crate) visitor: Visitor,
+    events: mpsc::Sender<Event>,
+}
+
+impl Transcript {
+    /// Shows a line.
+    pub(crate) async fn print(&self, line: &str) {
+        let message = json!({ "text": format!("{line}\n") });
+        drop(
+            self.events
+                .send(Event::default().data(message.to_string()))
+                .await,
+        );
+    }
+
+    /// Runs commands until one fails, and shows their output.
+    pub(crate) async fn run(&self, steps: Vec<Step>) -> PageResult<()> {
+        for step in steps {
+            let frames = self.visitor.run_pm(step).await?;
+            let shown = show(frames, &self.events).await;
+            shown.map_err(|error| Refusal::command_failed(&error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Does the work of a form, and responds with its output. `link` finds the page to visit afterwards.
+pub(crate) fn respond<W: Future<Output = PageResult<()>> + Send + 'static>(
     visitor: Visitor,
-    steps: Vec<Step>,
+    work: impl FnOnce(Transcript) -> W,
     link: impl Future<Output = Option<(String, &'static str)>> + Send + 'static,
 ) -> Response {
     let (sender, receiver) = mpsc::channel(QUEUED);
+    let shutdown = visitor.console.shutdown.clone();
+    let work = work(Transcript {
+        visitor,
+        events: sender.clone(),
+    });
     tokio::spawn(async move {
         let work = async {
-            let mut outcome = Ok(());
-            for step in steps {
-                outcome = show(&visitor, step, &sender).await;
-                if outcome.is_err() {
-                    break;
-                }
-            }
-            let failure = outcome.err().map(|error| error.to_string());
+            let failure = work
+                .await
+                .err()
+                .map(|refusal| capitalized(&refusal.0.detail));
             let end = json!({ "failure": failure, "link": link.await });
             drop(sender.send(Event::default().data(end.to_string())).await);
         };
         tokio::select! {
             () = work => {}
             () = sender.closed() => {}
-            () = visitor.console.shutdown.cancelled() => {}
+            () = shutdown.cancelled() => {}
         }
     });
     live::events(receiver)
 }
 
 /// Sends the output of a command line by line.
-async fn show(visitor: &Visitor, step: Step, events: &mpsc::Sender<Event>) -> io::Result<()> {
-    let started = visitor.run_pm(step).await;
-    let mut frames = started.map_err(|refusal| io::Error::other(refusal.0.detail))?;
+async fn show(mut frames: FrameStream, events: &mpsc::Sender<Event>) -> io::Result<()> {
     let mut pending = Vec::new();
     while let Some((kind, content)) = frames.try_next().await? {
         let is_end = kind == FrameKind::End;
@@ -272,8 +300,7 @@ pub(crate) async fn collect(frames: FrameStream) -> PageResult<Vec<u8>> {
             Ok(all)
         })
     });
-    all.await
-        .map_err(|error| crate::api_calls::Refusal::command_failed(&error))
+    all.await.map_err(|error| Refusal::command_failed(&error))
 }
 
 /// Fails if the last frame of a command says that it failed.

@@ -115,10 +115,10 @@ impl Render for Field<'_> {
             is_required,
         } = self;
         let placeholder = Some(placeholder).filter(|text| !text.is_empty());
-        let input = |kind| {
+        let input = |kind: &str| {
             html! {
                 input type=(kind) name=(name) value=(value) placeholder=[placeholder] required[*is_required]
-                    autocomplete="off" autocapitalize="none" spellcheck="false";
+                    step=[(kind == "datetime-local").then_some(1)] autocomplete="off" autocapitalize="none" spellcheck="false";
             }
         };
         html! {

@@ -21,6 +21,16 @@ pub(crate) const fn has_request_count(point: &Point, silent_nodes: &[NodeId]) ->
     point.requests > 0 || (is_measured(point) && silent_nodes.is_empty())
 }
 
+/// The fewest steps in a graph, so that the first figures do not look like a trend.
+const STEPS_SHOWN_MIN: usize = 7;
+
+/// The points from the first one with figures on. The time before that would only be an empty area.
+pub(crate) fn fitted<T>(points: &[T], has_figures: impl Fn(&T) -> bool) -> &[T] {
+    let first = points.iter().position(has_figures).unwrap_or(0);
+    let start = first.min(points.len().saturating_sub(STEPS_SHOWN_MIN));
+    points.get(start..).unwrap_or_default()
+}
+
 /// A line of a graph.
 #[derive(Debug)]
 pub(crate) struct Line {
@@ -87,14 +97,15 @@ pub(crate) fn graph(
 }
 
 /// A graph without labels, for a table row.
-pub(crate) fn sparkline(values: Vec<Option<u64>>, label: &str) -> Markup {
+pub(crate) fn sparkline(values: &[Option<u64>], label: &str) -> Markup {
+    let values = fitted(values, Option::is_some).to_vec();
     let highest = values.iter().flatten().copied().max().unwrap_or(0);
     let lines = [Line {
         name: "",
         class: "first",
         values,
     }];
-    html! { span .sparkline title=(label) { (drawing(&lines, highest, &html! {})) } }
+    html! { span .spark title=(label) { (drawing(&lines, highest, &html! {})) } }
 }
 
 fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
@@ -159,6 +170,14 @@ fn path(values: &[Option<u64>], highest: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_graph_begins_with_its_first_figures_but_keeps_a_few_steps() {
+        let points: Vec<u64> = (0..60).collect();
+        let start = |first| fitted(&points, |point| *point >= first)[0];
+
+        assert_eq!([start(20), start(59), start(99)], [20, 53, 0]);
+    }
 
     #[test]
     fn missing_values_are_drawn_as_gaps() {

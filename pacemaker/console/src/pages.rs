@@ -6,7 +6,6 @@ mod application;
 mod application_login;
 mod applications;
 mod changes;
-mod connect;
 mod entry;
 mod jobs;
 mod machines;
@@ -30,7 +29,6 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         entry::routes(),
         application_login::routes(),
         applications::routes(),
-        connect::routes(),
         new_application::routes(),
         administration::routes(),
         application::routes(),

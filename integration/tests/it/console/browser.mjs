@@ -70,22 +70,43 @@ export async function follow(page, name) {
   await page.getByRole("link", { name, exact: true }).first().click();
 }
 
-/// Presses a button, and confirms its question.
-export async function confirm(page, name) {
-  await press(page, name);
-  await page.locator("dialog button.main").click();
+/// Presses a button of a page or of a part of it, and confirms its question.
+export async function confirm(within, name) {
+  await press(within, name);
+  await (within.page?.() ?? within).locator("dialog button.main").click();
 }
 
-/// Checks a page with axe: wide and light, and narrow and dark. With PM_SCREENSHOTS, saves pictures in that directory.
+/// Fills in fields by their labels, and presses a button.
+export async function submit(page, values, button) {
+  for (const [label, value] of Object.entries(values)) {
+    const field = page.getByLabel(label, { exact: true }).or(page.getByRole("combobox", { name: label })).first();
+    await (await field.evaluate((one) => one.matches("select")) ? field.selectOption({ label: value }) : field.fill(value));
+  }
+  if (button) await press(page, button);
+}
+
+/// Sends a form that runs commands, and returns their output.
+export async function run(page, button, outcome = "Done") {
+  await (page.url().endsWith("/data") ? confirm : press)(page, button);
+  const status = page.locator(".result [role=status]:not(.busy)");
+  await status.waitFor({ timeout: 180000 });
+  const output = await page.locator(".result").textContent();
+  assert.match(await status.textContent(), new RegExp(outcome), output);
+  return output;
+}
+
+/// Checks a page with axe: wide and light, and narrow and dark. With PM_SCREENSHOTS, saves pictures of all four
+/// combinations in that directory, and only prints the faults.
 export async function inspect(page, modules) {
   await page.waitForLoadState("load");
   await page.evaluate(readFileSync(`${modules}/node_modules/axe-core/axe.min.js`, "utf8"));
   const name = new URL(page.url()).pathname.replaceAll("/", "-");
-  for (const [width, colorScheme] of [[390, "dark"], [1280, "light"]]) {
+  const directory = process.env.PM_SCREENSHOTS;
+  const others = directory ? [[390, "light"], [1280, "dark"]] : [];
+  for (const [width, colorScheme] of [...others, [390, "dark"], [1280, "light"]]) {
     await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
-    const directory = process.env.PM_SCREENSHOTS;
-    if (directory) await page.screenshot({ path: `${directory}/${width}${name}.png`, fullPage: true });
+    if (directory) await page.screenshot({ path: `${directory}/${width}-${colorScheme}${name}.png`, fullPage: true });
     const faults = await page.evaluate(async () => {
       const { violations } = await axe.run({ preload: false, resultTypes: ["violations"] });
       const all = violations.flatMap((one) => one.nodes.map((node) => `${one.id}: ${node.html} ${node.failureSummary}`));

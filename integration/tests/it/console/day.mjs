@@ -1,7 +1,7 @@
 // A day with the console: sign in, deploy from a repository, watch it, break it, read why, go back, invite a colleague who
 // sees only one application, sign out.
 import assert from "node:assert/strict";
-import { accept, press, signIn, tell } from "./browser.mjs";
+import { accept, press, run, signIn, tell } from "./browser.mjs";
 
 const [, , modules, pictures, base, invitation, repository] = process.argv;
 const PASSWORD = "correct horse battery staple";
@@ -25,23 +25,20 @@ await tell(modules, pictures, async (open) => {
   await page.getByRole("link", { name: "deploy a repository" }).click();
   await page.getByLabel("Repository URL").fill(repository);
   await page.getByLabel("Application name").fill("my shop");
-  await press(page, "Deploy");
-  await page.getByRole("alert").getByText("not a valid application name").waitFor();
+  await run(page, "Deploy", "not a valid application name");
   // What was typed is still there.
   assert.equal(await page.getByLabel("Repository URL").inputValue(), repository);
   await page.getByLabel("Application name").fill("shop");
-  await page.getByLabel("Variables").fill("TOWN=Perth");
-  await press(page, "Deploy");
-  // The forge wants a password, and the reason is below the address.
-  await page.locator("label:has([name=url]) + [role=alert]").waitFor();
+  // The forge wants a password.
+  assert.match(await run(page, "Show the plan", "failed"), /Private repository/);
+  await run(page, "Deploy", "Private repository");
   await page.getByText("Private repository", { exact: true }).click();
   await page.getByLabel("Username").fill("ada");
   await page.getByLabel("Token or password").fill(process.env.FORGE_PASSWORD);
-  await press(page, "Deploy");
-  // The page follows the deployment without a click.
-  await page.getByRole("heading", { name: "Deployment of release 1" }).waitFor();
-  await page.locator("#job .state", { hasText: "done" }).waitFor();
-  await page.getByRole("link", { name: "shop", exact: true }).click();
+  assert.match(await run(page, "Show the plan"), /web/);
+  await page.getByLabel("Variables").fill("TOWN=Perth");
+  assert.match(await run(page, "Deploy"), /release 1/);
+  await page.getByRole("link", { name: "Open the application" }).click();
   await page.locator("#head .state", { hasText: "Running" }).waitFor();
   const front = await open();
   const address = await page.getByRole("link", { name: "Open" }).getAttribute("href");

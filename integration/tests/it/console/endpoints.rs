@@ -1,4 +1,4 @@
-//! The endpoints that change something and that no page calls, each with its reason.
+//! Checks of the console's source: the endpoints that no page calls, and the classes that no style defines.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Result;
 
 /// The reasons, each with its endpoints: the module of `common::api`, and the constant.
-const UNUSED: [(&str, &str); 8] = [
+const UNUSED: [(&str, &str); 7] = [
     (
         "A page runs `pm`, which calls it.",
         "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN \
@@ -30,7 +30,7 @@ const UNUSED: [(&str, &str); 8] = [
         "It is part of work on the machines, which needs a terminal anyway.",
         "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER cluster_backups::CREATE \
          cluster_backups::END_SCHEDULE moves::START network::CHANGE network::SET_ADDRESSES nodes::READMIT offers::CHECK \
-         offers::PUT offers::REMOVE runtimes::INSTALL",
+         offers::PUT offers::REMOVE runtimes::INSTALL upgrades::UPGRADE",
     ),
     (
         "It discards data without a backup, which should not take only a click.",
@@ -39,11 +39,6 @@ const UNUSED: [(&str, &str); 8] = [
     (
         "A mistake can lock everyone out of the console.",
         "cluster::FORGET_HOSTNAME users::SET_PROVIDER",
-    ),
-    (
-        "It has no page yet.",
-        "applications::REBUILD backups::BACK_UP_SET backups::RESTORE_SET definitions::PUBLISH \
-         definitions::SET_PREVIEWS definitions::UNDELETE dns::REMOVE dns::SET rules::SET_WEIGHT upgrades::UPGRADE",
     ),
 ];
 
@@ -85,5 +80,34 @@ fn each_endpoint_without_a_page_has_a_reason() -> Result<()> {
 
     let listed = UNUSED.iter().flat_map(|(_, all)| all.split_whitespace());
     assert_eq!(unused, listed.map(str::to_owned).collect());
+    Ok(())
+}
+
+/// The compiler notices neither when a renaming changes a class, nor when its style is left behind.
+#[test]
+fn each_class_in_a_page_has_a_style() -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../pacemaker/console");
+    let style = fs::read_to_string(root.join("assets/console.css"))?;
+    let classes_in = |text: &str, start: &str| -> BTreeSet<String> {
+        let is_end = |one: char| !one.is_ascii_alphanumeric() && !"-_".contains(one);
+        let lines = text
+            .lines()
+            .flat_map(|line| line.trim().split(start).skip(1));
+        let names = lines.filter_map(|rest| rest.split(is_end).next());
+        names
+            .filter(|name| name.starts_with(char::is_lowercase))
+            .map(str::to_owned)
+            .collect()
+    };
+
+    let pages = sources(&root.join("src"))?;
+    let used: BTreeSet<_> = pages
+        .iter()
+        .flat_map(|(_, text)| classes_in(text, " ."))
+        .collect();
+
+    // Scripts find the reason for a refusal by this class.
+    let known = &classes_in(&style, ".") | &["detail".to_owned()].into();
+    assert_eq!(&used - &known, BTreeSet::new());
     Ok(())
 }

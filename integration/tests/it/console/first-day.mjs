@@ -1,41 +1,12 @@
 // A first day without `pm`: install a recipe, deploy an archive with a database, add a domain and a password, break the
 // application, see why, roll back, and restore a backup. Then axe checks each page, and a viewer looks at them.
 import assert from "node:assert/strict";
-import { accept, confirm, follow, inspect, press, tell } from "./browser.mjs";
+import { accept, confirm, follow, inspect, press, run, tell } from "./browser.mjs";
+import { configure, jobEnds, type } from "./application.mjs";
 
 const [, , modules, pictures, base, invitation, archive] = process.argv;
 const PASSWORD = "correct horse battery staple";
 const FILE_NAME = "<img src=x onerror=alert(1)>.html";
-
-/// Sends a form that runs commands, and returns their output.
-async function run(page, button, outcome = "Done") {
-  await (page.url().endsWith("/data") ? confirm : press)(page, button);
-  const status = page.locator(".result [role=status]:not(.busy)");
-  await status.waitFor({ timeout: 180000 });
-  const output = await page.locator(".result").textContent();
-  assert.match(await status.textContent(), new RegExp(outcome), output);
-  return output;
-}
-
-/// Types a line into a new terminal, and waits for a text on its screen.
-async function type(page, place, line, expected) {
-  await follow(page, "Terminal");
-  await page.getByLabel("Where").selectOption({ label: place });
-  await press(page, "Open terminal");
-  await page.getByLabel("Terminal output").getByText(/[$#>] *$/).first().waitFor();
-  await page.keyboard.type(`${line}\n`);
-  await page.getByLabel("Terminal output").getByText(expected).first().waitFor();
-}
-
-const jobEnds = (page, state) => page.locator("#job .state", { hasText: state }).waitFor({ timeout: 60000 });
-
-async function configure(page, values) {
-  if (!page.url().endsWith("/configuration")) await follow(page, "Configuration");
-  for (const [label, value] of Object.entries(values)) await page.getByLabel(label).fill(value);
-  await press(page, "Review changes");
-  await page.getByRole("heading", { name: "These changes are not applied yet" }).waitFor();
-  await press(page, "Apply");
-}
 
 async function installRecipe(page) {
   await page.getByRole("heading", { name: "Left to set up" }).waitFor();
@@ -173,6 +144,8 @@ const canConnect = (page, url) => page.evaluate((url) => new Promise((resolve) =
 
 await tell(modules, pictures, async (open) => {
   const page = await open();
+  await page.goto(base);
+  await inspect(page, modules);
   await accept(page, `${base}/invitation#${invitation}`, PASSWORD);
   await installRecipe(page);
   const shop = await deployArchive(page);
@@ -193,10 +166,10 @@ await tell(modules, pictures, async (open) => {
   await other.close();
 
   const tabs = ["", "logs", "releases", "settings", "configuration", "access", "services", "services/db/data", "domains", "crons", "repository", "terminal", "more"];
-  const others = ["", "new", "new/catalog", "new/archive", "new/compose", "machines", "machines/1", "storage", "people", "changes"];
+  const others = ["", "new/repository", "new/catalog", "new/template", "new/archive", "new/compose", "machines", "machines/1", "storage", "people", "changes"];
   const administration = ["notifications", "workspaces", "workspaces/default", "usage", "backups", "certificates"];
   const all = [...tabs.map((tab) => `${shop}/${tab}`.replace(/\/$/, "")), ...[...others, ...administration.map((tab) => `admin/${tab}`)].map((path) => `${base}/${path}`)];
-  for (const url of [...all, `${base}/account`]) {
+  for (const url of [...all, `${base}/account`, `${base}/jobs/1`, `${base}/manual/docs/start/console.md`]) {
     assert.equal((await page.goto(url)).status(), 200, url);
     await inspect(page, modules);
   }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod certificates;
+mod dns;
 mod notifications;
 mod usage;
 mod workspaces;

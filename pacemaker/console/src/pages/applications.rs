@@ -151,6 +151,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     let page = Page::new(Section::Applications, "Applications").fixed(html! {
         div .head {
             h1 { "Applications" }
+            span .space {}
             input type="search" placeholder="Filter" aria-label="Filter applications" data-filter="#list";
             @if may_deploy { a .button .main href="/new/catalog" { "New application" } }
         }
@@ -231,7 +232,7 @@ fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
         return html! { small { "no figures" } };
     };
     html! {
-        (sparkline(points.iter().map(known).collect(), "Requests in the last half hour"))
+        (sparkline(&points.iter().map(known).collect::<Vec<_>>(), "Requests in the last half hour"))
         span .figure { (milli(newest * 1000 / 60)) "/s" }
     }
 }
@@ -258,7 +259,7 @@ fn empty_state(may_deploy: bool) -> Markup {
                 h2 { "Deploy your first application" }
                 p { "Run this in your project's directory:" }
                 pre { "pm deploy" }
-                p { "Or " a href="/new/catalog" { "install a ready one" } ", or " a href="/new" { "deploy a repository" } "." }
+                p { "Or " a href="/new/catalog" { "install a ready one" } ", or " a href="/new/repository" { "deploy a repository" } "." }
             } @else {
                 p { "You do not have access to any applications yet. An administrator can grant it under " b { "Users" } "." }
             }

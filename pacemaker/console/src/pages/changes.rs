@@ -39,11 +39,11 @@ async fn list(visitor: Visitor, (): (), query: ChangeFilter) -> PageResult<Page>
                         @let scope = change.application.as_deref();
                         @let scope = scope.or_else(|| change.workspace.as_ref().map(|stub| stub.as_str()));
                         tr data-text={ (change.text) " " (scope.unwrap_or_default()) " " (change.by) } {
-                            td .value { (folded(&change.text)) small .throttle { (scope.unwrap_or("cluster")) } }
+                            td .value { (folded(&change.text)) small .narrow { (scope.unwrap_or("cluster")) } }
                             td .wide { (scope.unwrap_or("cluster")) }
                             td {
                                 (change.by) @if let Some(address) = change.address { small { (address) } }
-                                small .throttle { (time(change.at)) }
+                                small .narrow { (time(change.at)) }
                             }
                             td .wide { (time(change.at)) }
                         }

@@ -144,7 +144,7 @@ async fn sign_in_page(
     let needs_code = problem.is_some_and(is_code_problem);
     let page = Page::new(Section::Outside, "Sign in");
     let page = page.with_manual("start/console.md#signing-in").fixed(html! {
-        div .sign_in_page {
+        div .entrance {
             h1 { "Sign in" }
             (error_message(problem))
             @if let Some(issuer) = issuer {
@@ -377,7 +377,7 @@ fn invitation_page(headers: &HeaderMap, invitation: &str, problem: Option<&Probl
     let is_refused =
         problem.is_some_and(|problem| problem.status == StatusCode::UNAUTHORIZED.as_u16());
     let page = Page::new(Section::Outside, "Welcome").fixed(html! {
-        div .sign_in_page {
+        div .entrance {
             h1 { "Welcome" }
             p { "Choose a password of at least " (PASSWORD_MIN_CHARACTERS) " characters. Four unrelated words work well." }
             (error_message(problem))

@@ -17,7 +17,7 @@ use common::time::{Span, Timestamp};
 use maud::{Markup, html};
 
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, TimeAxis, graph, sparkline};
+use crate::graph::{Line, TimeAxis, fitted, graph, sparkline};
 use crate::labels::{Tone, capitalized, milli, state, time, variant_label};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect, sentence};
 use crate::{Console, problems};
@@ -80,7 +80,7 @@ fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -
             td { (node_state(node.state)) }
             @match (series, newest) {
                 (Some(series), Some(point)) => {
-                    td .wide { (sparkline(cpu(series), "CPU in the last hour"))
+                    td .wide { (sparkline(&cpu(series), "CPU in the last hour"))
                         span .figure { (milli(point.cpu_milli.unwrap_or(0))) " of " (milli(series.cores_milli)) } }
                     td .wide { (ByteSize(point.memory)) " of " (ByteSize(series.memory_size)) }
                     td { (ByteSize(point.disk_free)) small { "of " (ByteSize(series.disk_size)) } }
@@ -177,6 +177,7 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
     let points = series
         .map(|series| series.points.as_slice())
         .unwrap_or_default();
+    let points = fitted(points, |point| point.cpu_milli.is_some());
     let line = |value: fn(&NodePoint) -> Option<u64>| {
         [Line {
             name: "",
@@ -186,7 +187,9 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
     };
     let axis = TimeAxis {
         from: Timestamp::default(),
-        length: Span::seconds(HOUR.last.unwrap_or_default()),
+        length: Span::seconds(
+            HOUR.step.unwrap_or_default() * points.len().saturating_sub(1) as u64,
+        ),
         releases: Vec::new(),
     };
     html! {

@@ -1,35 +1,33 @@
-//! A new application: from the catalog, an image, a compose file, an archive or a template. `connect` has repositories.
+//! A new application, or new code for one: from the catalog, a repository, an image, a compose file, an archive or a
+//! template.
 //!
-//! Each form runs `pm`, which recognizes the project: first as a dry run for the plan, and then with the corrections.
+//! This file has the forms. Each runs `pm`, which recognizes the project: first as a dry run for the plan, and then with
+//! the corrections. `deploy` has the commands, and `repository` what is special about repositories.
 
-use std::collections::BTreeMap;
+mod deploy;
+pub(super) mod repository;
+
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
-use axum::extract::Path;
-use axum::response::Response;
 use axum::routing::post;
-use common::api::applications::LIST;
-use common::api::documents::{APPLY, ApplicationDocument, ApplyRequest, Document};
-use common::api::{ApplicationFilter, NoQuery, workspaces};
-use common::id::{ApplicationName, WorkspaceStub};
+use common::api::{ApplicationView, InstanceTypeView, NoQuery, VersionView, workspaces};
 use common::manifest::service::KINDS;
 use common::rights::UserRole;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use self::deploy::{FormValues, deploy};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::commands::{ByteStream, Step, bytes_of, collect, command_form, read_upload, respond};
-use crate::fields::{field, invalid, optional, parse};
-use crate::labels::non_empty;
+use crate::commands::{Step, collect, command_form};
+use crate::fields::field;
 use crate::page::{Page, Section, page, tabs};
 
 /// The pages for each source, with their labels.
 const SOURCES: [(&str, &str); 6] = [
     ("/new/catalog", "Catalog"),
-    ("/new", "Repository"),
+    ("/new/repository", "Repository"),
     ("/new/image", "Image"),
     ("/new/compose", "Compose file"),
     ("/new/archive", "Archive"),
@@ -39,22 +37,23 @@ const SOURCES: [(&str, &str); 6] = [
 const ANSWER: &str = "answer.";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/new/{source}", page(show).merge(post(deploy)))
+    Router::new()
+        .route(
+            "/new",
+            page(|visitor, (), query| show(visitor, Source::Repository, query)),
+        )
+        .route("/new/{source}", page(show).merge(post(deploy)))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Source {
     Catalog,
+    Repository,
     Image,
     Compose,
     Archive,
     Template,
-}
-
-#[derive(Clone, Deserialize)]
-struct RecipeQuery {
-    recipe: Option<String>,
 }
 
 /// A recipe, as `pm install` lists it.
@@ -74,60 +73,68 @@ struct Question {
     is_password: bool,
 }
 
-/// The page of a source, with the heading and the tabs.
-pub(super) fn frame(path: &str) -> Page {
-    let all = SOURCES.map(|(path, label)| (path.to_owned(), label));
-    Page::new(Section::Applications, "New application")
-        .with_manual("start/console.md#a-new-application")
-        .fixed(html! { div .head { h1 { "New application" } } (tabs("Source", all, path)) })
-}
-
-async fn show(visitor: Visitor, source: Source, query: RecipeQuery) -> PageResult<Page> {
+/// Shows the form of a source. The query can fill in the fields that are not secret.
+async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult<Page> {
     let (workspaces, rights) = tokio::join!(
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
         visitor.rights()
     );
     let workspaces = workspaces?;
     let workspaces = rights?.workspaces_with(UserRole::Developer, &workspaces);
-    let (path, mut own) = source_fields(source);
-    let (page, mut name) = (frame(path), String::new());
+    let (path, mut own) = source_fields(source, &query);
+    let all = SOURCES.map(|(path, label)| (path.to_owned(), label));
+    let page = Page::new(Section::Applications, "New application")
+        .with_manual("start/console.md#a-new-application")
+        .fixed(html! {
+            @if query.has("update") { div .head { h1 { "Change the source of " (query.get("application")) } } }
+            @else { div .head { h1 { "New application" } } (tabs("Source", all, path)) }
+        });
     if workspaces.is_empty() {
         return Ok(page.fixed(
             html! { p .empty { "Only the developers of a workspace can add an application." } },
         ));
     }
+    let mut name = query.get("application");
     if source == Source::Catalog {
-        let listed = collect(
-            visitor
-                .run_pm(Step::new(&["install", "--format=json"]))
-                .await?,
-        )
-        .await?;
-        let recipes: Vec<Recipe> = serde_json::from_slice(&listed)
+        let listed = visitor.run_pm(Step::new(&["install", "--format=json"]));
+        let recipes: Vec<Recipe> = serde_json::from_slice(&collect(listed.await?).await?)
             .map_err(|error| Refusal::command_failed(&error.into()))?;
-        let Some(recipe) = recipes
-            .iter()
-            .find(|one| Some(&one.name) == query.recipe.as_ref())
-        else {
+        name = query.get("recipe");
+        let Some(recipe) = recipes.iter().find(|one| one.name == name) else {
             return Ok(page.fixed(catalog(&recipes)));
         };
-        (own, name) = (questions(recipe), recipe.name.clone());
+        own = questions(recipe);
     }
-    Ok(page.fixed(command_form(path, &html! {
-        (own)
-        (field("Application name", "name").value(&name).placeholder("shop").required())
-        (field("Workspace", "workspace").choice(workspaces.iter().map(|one| (&one.stub, &one.name))))
-        @if source != Source::Catalog { (corrections()) }
-        div .actions {
-            button name="plan" value="yes" { "Show the plan" }
-            button .main { @if source == Source::Catalog { "Install" } @else { "Deploy" } }
-        }
-    })))
+    let workspaces = workspaces.iter().map(|one| (&one.stub, &one.name));
+    Ok(page.fixed(command_form(
+        path,
+        &html! {
+            (own)
+            @if query.has("update") { (target(name, query.get("workspace"))) } @else {
+                (field("Application name", "application").value(name).placeholder("shop").required())
+                (field("Workspace", "workspace").value(query.get("workspace")).choice(workspaces))
+                @if source != Source::Catalog { (corrections(source)) }
+            }
+            @if source == Source::Repository { (repository::rare_fields(&query)) }
+            div .actions {
+                button name="plan" value="yes" { "Show the plan" }
+                button .main { @if source == Source::Catalog { "Install" } @else { "Deploy" } }
+            }
+        },
+    )))
 }
 
-fn source_fields(source: Source) -> (&'static str, Markup) {
+/// The path of a source, and the fields that only it has.
+fn source_fields(source: Source, query: &FormValues) -> (&'static str, Markup) {
     match source {
         Source::Catalog => ("/new/catalog", html! {}),
+        Source::Repository => (
+            "/new/repository",
+            html! {
+                (field("Repository URL", "url").value(query.get("url")).placeholder("https://github.com/you/shop.git").required())
+                (field("Branch", "branch").value(query.get("branch")).placeholder("The main branch"))
+            },
+        ),
         Source::Image => (
             "/new/image",
             html! {
@@ -178,152 +185,61 @@ fn questions(recipe: &Recipe) -> Markup {
 }
 
 /// The fields for what the plan lacks, or has wrong.
-fn corrections() -> Markup {
-    html! {
-        (field("Start command", "command").placeholder("As in the plan").hint("Of the type web. %(port)d is its port."))
-        (field("Port", "port").placeholder("As in the plan"))
-        (needs_fields())
-    }
-}
-
-/// The fields for a database and variables.
-pub(super) fn needs_fields() -> Markup {
+fn corrections(source: Source) -> Markup {
     let databases = KINDS
         .iter()
         .filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
     html! {
+        div .whole { h2 { "Corrections" } small { "Optional. The plan shows what the project's own files say; these fields override or complete it." } }
+        // The services of a compose file have their own names, commands and ports.
+        @if source != Source::Compose {
+            (field("Start command", "command").placeholder("As in the plan").hint("Of the type web. %(port)d is its port."))
+            (field("Port", "port").placeholder("As in the plan"))
+        }
         (field("Database", "database").choice([("", "What the project needs")].into_iter().chain(databases)))
-        (field("Variables", "variables").lines(2).placeholder("NAME=value").hint("One per line. They are stored as secrets."))
+        div .whole { (field("Variables", "variables").lines(3).placeholder("NAME=value").hint("One per line. They are stored as secrets.")) }
     }
 }
 
-async fn deploy(visitor: Visitor, Path(source): Path<Source>, body: Body) -> PageResult<Response> {
-    let (fields, file): (BTreeMap<String, String>, _) = read_upload(body).await?;
-    let value = |name: &str| fields.get(name).map_or("", |value| value.trim());
-    let (name, workspace): (ApplicationName, WorkspaceStub) =
-        (parse(value("name"))?, parse(value("workspace"))?);
-    let is_plan = !value("plan").is_empty();
-    let filter = ApplicationFilter {
-        workspace: Some(workspace.clone()),
-        name: Some(name.to_string()),
+/// The form that deploys new code to an application, from the same kind of source as its current release.
+pub(super) fn update_form(view: &ApplicationView, release: &VersionView) -> Markup {
+    let types = &release.instance_types;
+    let is_pulled = |one: &InstanceTypeView| {
+        one.image
+            .as_ref()
+            .is_some_and(|image| image.contains("sha256:"))
     };
-    prepare(&visitor, &filter, source, &fields).await?;
-    let step = |words: &[&str]| Step::new(words).option("workspace", workspace.as_str());
-    let last = |verb| {
-        // Only files can have a manifest with another name.
-        let naming = if matches!(source, Source::Catalog | Source::Image) {
-            "name"
-        } else {
-            "as"
-        };
-        step(&[verb, if is_plan { "--dry-run" } else { "--yes" }]).option(naming, name.as_str())
+    let source = match &release.recipe {
+        Some(_) => Source::Catalog,
+        None if !types.iter().all(is_pulled) => Source::Archive,
+        None if types.iter().any(|one| one.interpolates) => Source::Compose,
+        None => Source::Image,
     };
-    let of_files = |step: Step, files: ByteStream| step.operands(&[name.as_str()]).reading(files);
-    let mut steps = needs_steps(&workspace, &name, value("variables"), value("database"));
-    steps.retain(|_| !is_plan);
-    steps.push(match source {
-        Source::Catalog => {
-            let answers = fields.iter().filter_map(|(key, answer)| {
-                Some(format!("{}={answer}", key.strip_prefix(ANSWER)?))
-            });
-            answers
-                .fold(last("install"), |step, answer| step.option("set", &answer))
-                .operands(&[value("recipe")])
+    let form = |source| {
+        let (path, fields) = source_fields(source, &FormValues::default());
+        command_form(
+            path,
+            &html! {
+                (target(&view.name, view.workspace.as_str()))
+                @if let Some(recipe) = &release.recipe {
+                    input type="hidden" name="recipe" value=(recipe.name);
+                    p .whole { "This is " (recipe.name) " " (recipe.version) ". If the catalog has a newer version, the cluster backs up the data and installs it." }
+                }
+                (fields)
+                // The plan has the warnings that `pm` would ask about.
+                div .actions { button name="plan" value="yes" { "Show the plan" } button .main data-after-plan hidden { "Deploy" } }
+            },
+        )
+    };
+    // Their manifest or compose file may have come with other files.
+    html! { (form(source)) @if matches!(source, Source::Image | Source::Compose) { (form(Source::Archive)) } }
+}
+
+/// The fields that name the existing application that a form changes.
+fn target(name: &str, workspace: &str) -> Markup {
+    html! {
+        @for (field, value) in [("update", "yes"), ("application", name), ("workspace", workspace)] {
+            input type="hidden" name=(field) value=(value);
         }
-        Source::Image => last("deploy")
-            .option("port", value("port"))
-            .option("volume", value("volume"))
-            .operands(&[value("image")]),
-        Source::Compose => of_files(
-            last("deploy").option("public", value("public")),
-            compose_project(value("text"))?,
-        ),
-        Source::Archive => of_files(last("deploy"), file),
-        Source::Template => {
-            let create = step(&["app", "new"])
-                .option("from", value("template"))
-                .operands(&[name.as_str()]);
-            of_files(
-                last("deploy"),
-                bytes_of(collect(visitor.run_pm(create).await?).await?),
-            )
-        }
-    });
-    let finder = visitor.clone();
-    Ok(respond(visitor, steps, async move {
-        let view = finder.get(&LIST, (), &filter).await.ok()?.pop()?;
-        Some((format!("/apps/{}", view.id), "Open the application"))
-    }))
-}
-
-/// The commands that store the values of [`needs_fields`].
-pub(super) fn needs_steps(
-    workspace: &WorkspaceStub,
-    name: &ApplicationName,
-    variables: &str,
-    plugin: &str,
-) -> Vec<Step> {
-    let step = |words: &[&str]| Step::new(words).option("workspace", workspace.as_str());
-    let variables = optional(variables).map(|lines| {
-        step(&["env", "import"])
-            .operands(&[name.as_str(), "-"])
-            .reading(bytes_of(lines))
-    });
-    let database = non_empty(plugin).map(|plugin| {
-        step(&["service", "create"])
-            .option("plugin", plugin)
-            .operands(&[name.as_str(), "db"])
-    });
-    variables.into_iter().chain(database).collect()
-}
-
-/// Refuses a form that would replace an application, and stores its command and port. `pm set` cannot do that before
-/// the first deployment.
-async fn prepare(
-    visitor: &Visitor,
-    filter: &ApplicationFilter,
-    source: Source,
-    fields: &BTreeMap<String, String>,
-) -> PageResult<()> {
-    let value = |name: &str| fields.get(name).map_or("", |value| value.trim());
-    let existing = visitor.get(&LIST, (), filter).await?;
-    if existing.iter().any(|one| one.current.is_some()) {
-        return Err(invalid(
-            "This workspace already has an application with this name.",
-        ));
-    } else if source == Source::Image && !value("image").contains(':') {
-        return Err(invalid("Add the tag of the image, as in `nginx:1.27`."));
     }
-    let keys = ["command", "port"]
-        .into_iter()
-        .filter(|key| (*key, source) != ("port", Source::Image));
-    let values: BTreeMap<_, _> = keys
-        .filter_map(|key| Some((key.to_owned(), optional(value(key))?)))
-        .collect();
-    if values.is_empty() || !value("plan").is_empty() {
-        return Ok(());
-    }
-    let document = ApplicationDocument {
-        set: BTreeMap::from([(parse("web")?, values)]),
-        ..ApplicationDocument::default()
-    };
-    let request = ApplyRequest {
-        workspace: parse(value("workspace"))?,
-        document: Document {
-            applications: BTreeMap::from([(parse(value("name"))?, document)]),
-        },
-        prune: false,
-    };
-    visitor.change(&APPLY, (), &request).await.map(drop)
-}
-
-/// An archive with nothing but this compose file.
-fn compose_project(text: &str) -> PageResult<ByteStream> {
-    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
-    header.set_size(text.len() as u64);
-    header.set_mode(0o644);
-    archive
-        .append_data(&mut header, "compose.yml", text.as_bytes())
-        .map_err(invalid)?;
-    archive.into_inner().map(bytes_of).map_err(invalid)
 }

@@ -6,7 +6,7 @@ use axum::Router;
 use maud::html;
 use serde::Deserialize;
 
-use super::frame;
+use super::{dns, frame};
 use crate::Console;
 use crate::api_calls::Refusal;
 use crate::api_calls::{PageResult, Visitor};
@@ -19,7 +19,7 @@ use common::api::certificates::{
 use common::api::{NoQuery, cluster};
 use common::rights::UserRole;
 
-const PATH: &str = "/admin/certificates";
+pub(super) const PATH: &str = "/admin/certificates";
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -27,14 +27,17 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route(PATH, page(show).merge(form(add)))
         .route("/admin/certificates/remove", form(remove))
         .route("/admin/certificates/authority", form(set_authority))
+        .route("/admin/dns", form(dns::set))
+        .route("/admin/dns/remove", form(dns::remove))
         .route("/admin/hostname", form(set_hostname))
 }
 
 async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
-    let (rights, all, cluster) = tokio::join!(
+    let (rights, all, cluster, zones) = tokio::join!(
         visitor.rights(),
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&cluster::VIEW, (), &NoQuery {}),
+        visitor.get(&common::api::dns::LIST, (), &NoQuery {}),
     );
     let rights = Some(rights?).filter(|rights| rights.everywhere(UserRole::Admin));
     let (rights, all, cluster) = (rights.ok_or_else(Refusal::no_such_page)?, all?, cluster?);
@@ -78,7 +81,9 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
                 field("Certificate chain (PEM)", "chain").lines(4).required(),
                 field("Private key (PEM)", "key").lines(4).required(),
             ]))
-        }))
+        })
+        .live("zones", dns::zones(&zones?))
+        .fixed(dns::provider_form()))
 }
 
 #[derive(Deserialize)]

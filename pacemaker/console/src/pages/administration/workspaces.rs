@@ -12,6 +12,7 @@ use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, field, fields_form, optional, parse, table};
 use crate::labels::non_empty;
 use crate::page::{FormResponse, Page, form, page, redirect};
+use common::api::definitions::{UNDELETE, UndeleteRequest};
 use common::api::registries::{self, NewRegistry};
 use common::api::workspaces::{CHANGE, CREATE, DELETE, LIMIT, LIST, WorkspaceChange};
 use common::api::{CreateWorkspace, NoQuery};
@@ -33,6 +34,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
             "/admin/workspaces/{workspace}/variables",
             form(set_variable),
         )
+        .route("/admin/workspaces/{workspace}/undelete", form(undelete))
         .route("/admin/workspaces/{workspace}/limits", form(set_limits))
         .route(
             "/admin/workspaces/{workspace}/registries",
@@ -114,6 +116,8 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
                 field("Username", "username"),
                 field("Token", "password").input("password").hint("Every developer of the workspace can read it."),
             ]))
+            h2 { "Undo a deletion" }
+            (fields_form(&path("undelete"), "Bring back", &[field("Deleted application", "application").required().hint("Within a week, with its data.")]))
             @if rights.everywhere(UserRole::Admin) {
                 h2 { "Limits" }
                 (fields_form(&path("limits"), "Set limits", &[
@@ -165,6 +169,17 @@ async fn create(visitor: Visitor, (): (), form: WorkspaceForm) -> PageResult<For
 async fn delete(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&DELETE, stub, &()).await?;
     redirect(PATH)
+}
+
+async fn undelete(
+    visitor: Visitor,
+    stub: WorkspaceStub,
+    request: UndeleteRequest,
+) -> PageResult<FormResponse> {
+    redirect(format!(
+        "/jobs/{}",
+        visitor.change(&UNDELETE, stub, &request).await?.job
+    ))
 }
 
 #[derive(Deserialize)]

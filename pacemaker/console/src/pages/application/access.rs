@@ -1,4 +1,4 @@
-//! Changes that take effect without a release: passwords for visitors, maintenance, and log drains.
+//! Changes that take effect without a release: passwords for visitors, maintenance, error pages and log drains.
 
 use std::sync::Arc;
 
@@ -26,6 +26,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
             "/apps/{application}/access/maintenance",
             form(set_maintenance),
         )
+        .route(
+            "/apps/{application}/access/error-page",
+            form(set_error_page),
+        )
         .route("/apps/{application}/log-drains", form(add_drain))
         .route(
             "/apps/{application}/log-drains/{drain}/remove",
@@ -45,8 +49,13 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             .page("/access")
             .fixed(html! { p .empty { "Only developers can change the access." } }));
     }
-    let [password, maintenance, drain] =
-        ["/access/password", "/access/maintenance", "/log-drains"].map(|path| app.path(path));
+    let [password, maintenance, error_page] =
+        ["password", "maintenance", "error-page"].map(|path| app.path(&format!("/access/{path}")));
+    let drain = app.path("/log-drains");
+    let error_pages = rules.error_pages.iter().map(|status| html! {
+        th scope="row" { (status) }
+        td .actions { (action(&error_page, "Remove", &format!("Remove the page for {status}?"), &[("statuses", &status.to_string())])) }
+    });
     let users = rules.users.iter().map(|user| html! {
         th scope="row" { (user) }
         td .actions { (action(&password, "Remove", &format!("Remove the password of {user}? Without any, everyone gets in."), &[("user", user)])) }
@@ -73,6 +82,14 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                     field("Page", "page").lines(2).hint("HTML. Without it, visitors get a plain page."),
                 ]))
             }
+            h2 { "Error pages" }
+            (table(&["Status", ""], &error_pages.collect::<Vec<_>>(), "Visitors get plain pages when the application cannot respond."))
+        })
+        .fixed(fields_form(&error_page, "Set error page", &[
+            field("Statuses", "statuses").value("502, 503, 504").required(),
+            field("Error page", "page").lines(2).hint("HTML.").required(),
+        ]))
+        .live("drains", html! {
             h2 { "Log drains" }
             (table(&["Receiver", ""], &drains.collect::<Vec<_>>(), "The output is not sent anywhere."))
         })
@@ -123,6 +140,25 @@ async fn set_maintenance(
             retry_after: None,
             page: optional(&form.page),
         },
+    };
+    visitor.change(&rules::CHANGE, id, &change).await?;
+    back(id)
+}
+
+#[derive(Deserialize)]
+struct ErrorPageForm {
+    statuses: String,
+    page: Option<String>,
+}
+
+async fn set_error_page(
+    visitor: Visitor,
+    id: ApplicationId,
+    form: ErrorPageForm,
+) -> PageResult<FormResponse> {
+    let change = RuleChange::ErrorPage {
+        statuses: parse_all(&form.statuses)?,
+        page: form.page,
     };
     visitor.change(&rules::CHANGE, id, &change).await?;
     back(id)

@@ -12,8 +12,8 @@ use crate::api_calls::Visitor;
 use crate::labels::{Tone, app_status, current, has_crashed, pluralize, time};
 use crate::output::last_lines;
 use crate::page::{EMPTY, confirmation, folded, sentence};
-use crate::pages::connect::reason;
 use crate::pages::jobs::{failed_deployment, title};
+use crate::pages::new_application::repository::reason;
 
 /// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
 pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {

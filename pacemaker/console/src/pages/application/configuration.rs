@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::comparison::Difference;
+use common::api::definitions::VALUES;
 use common::api::documents::{APPLY, ApplicationDocument, ApplyRequest, Document, EXPORT};
 use common::api::{ApplicationFilter, NoQuery};
 use common::application::HOME;
@@ -15,12 +15,13 @@ use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName};
 use maud::{Markup, html};
 
+use super::review::{CONFIRMED, review};
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{field, invalid, joined, optional, parse, parse_all};
 use crate::labels::current;
-use crate::page::{EMPTY, FormResponse, Page, form, page, redirect, sentence};
+use crate::page::{EMPTY, FormResponse, Page, form, page, redirect};
 
 /// The keys of a type that override its manifest, each with its label and hint.
 const TYPE_KEYS: [(&str, &str, &str); 11] = [
@@ -113,8 +114,6 @@ const SHARED: [SharedSetting; 5] = [
     },
 ];
 
-/// The field that marks a form whose comparison the user has seen.
-const CONFIRMED: &str = "confirmed";
 /// The field with the values that the form began with. Only the others are saved, so that a form that was open for a
 /// while does not undo what colleagues have changed.
 const INITIAL: &str = "initial";
@@ -128,7 +127,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     )
 }
 
-async fn export(visitor: &Visitor, app: &ApplicationPage) -> PageResult<ApplicationDocument> {
+pub(super) async fn export(
+    visitor: &Visitor,
+    app: &ApplicationPage,
+) -> PageResult<ApplicationDocument> {
     let filter = ApplicationFilter {
         workspace: Some(app.view.workspace.clone()),
         name: Some(app.view.name.clone()),
@@ -163,24 +165,38 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         .map(|one| (one.name.to_owned(), (one.read)(&document)));
     let mut fields: Fields = overrides.chain(shared).collect();
     fields.insert(INITIAL.to_owned(), serde_json::json!(fields).to_string());
-    Ok(form_page(&app, &fields, EMPTY))
+    form_page(&visitor, &app, &fields, EMPTY).await
 }
 
 fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
     fields.get(name).map_or("", String::as_str)
 }
 
-fn form_page(app: &ApplicationPage, fields: &Fields, review: Markup) -> Page {
-    app.page("/configuration").fixed(review).fixed(html! {
+async fn form_page(
+    visitor: &Visitor,
+    app: &ApplicationPage,
+    fields: &Fields,
+    review: Markup,
+) -> PageResult<Page> {
+    let values = visitor.get(&VALUES, app.view.id, &NoQuery {}).await?;
+    let initial: Fields = serde_json::from_str(text(fields, INITIAL)).map_err(invalid)?;
+    let type_field = |of: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
+        let name = format!("{of}/{key}");
+        let (placeholder, origin) = match values.get(of).and_then(|all| all.get(key)) {
+            _ if initial.contains_key(&name) => ("As in the manifest", "Overrides the manifest."),
+            Some(value) => (value.as_str(), "From the manifest, or the default."),
+            None => ("Not set", ""),
+        };
+        let hint = format!("{origin} {hint}");
+        html! { (field(label, &name).value(text(fields, &name)).placeholder(placeholder).hint(hint.trim())) }
+    };
+    Ok(app.page("/configuration").fixed(review).fixed(html! {
         form method="post" action=(app.path("/configuration")) {
             input type="hidden" name=(INITIAL) value=(text(fields, INITIAL));
             @for name in types(app) {
                 section .card {
                     h2 { (name) }
-                    div .fields .across { @for (key, label, hint) in TYPE_KEYS {
-                        @let name = format!("{name}/{key}");
-                        (field(label, &name).value(text(fields, &name)).placeholder("As in the manifest").hint(hint))
-                    } }
+                    div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } }
                 }
             }
             section .card {
@@ -192,23 +208,7 @@ fn form_page(app: &ApplicationPage, fields: &Fields, review: Markup) -> Page {
             }
             button .main { "Review changes" }
         }
-    })
-}
-
-fn review(app: &ApplicationPage, comparison: &[Difference], fields: &Fields) -> Markup {
-    html! {
-        section .card .review {
-            @if comparison.is_empty() { h2 { "Nothing would change" } } @else {
-                h2 { "These changes are not applied yet" }
-                ul { @for one in comparison { li .odd[one.risk.is_some()] { (sentence(&one.text)) } } }
-                form method="post" action=(app.path("/configuration")) {
-                    @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-                    input type="hidden" name=(CONFIRMED) value="yes";
-                    button .main { "Apply" }
-                }
-            }
-        }
-    }
+    }))
 }
 
 async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResult<FormResponse> {
@@ -241,10 +241,13 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
         prune: true,
     };
     if !fields.contains_key(CONFIRMED) {
-        let review = review(&app, &visitor.compare(&APPLY, (), &request).await?, &fields);
-        return Ok(FormResponse::Show(Box::new(form_page(
-            &app, &fields, review,
-        ))));
+        let review = review(
+            &visitor.compare(&APPLY, (), &request).await?,
+            &app.path("/configuration"),
+            &fields,
+        );
+        let page = form_page(&visitor, &app, &fields, review).await?;
+        return Ok(FormResponse::Show(Box::new(page)));
     }
     match visitor.change(&APPLY, (), &request).await?.jobs.first() {
         Some(started) => redirect_to_job(started),

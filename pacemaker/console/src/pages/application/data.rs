@@ -20,7 +20,7 @@ use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{Step, command_form, read_upload, respond};
 use crate::fields::field;
 use crate::labels::time;
-use crate::page::{Page, confirmation, page};
+use crate::page::{Page, confirmation, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -45,11 +45,7 @@ async fn show(
         return Ok(page.fixed(html! { p .empty { "Only developers can replace data." } }));
     }
     // Only a managed PostgreSQL has an archive.
-    let windows = visitor
-        .get(&ARCHIVE, names, &NoQuery {})
-        .await
-        .map(|archive| archive.windows)
-        .unwrap_or_default();
+    let archive = visitor.get(&ARCHIVE, names, &NoQuery {}).await.ok();
     let form = |task: &str, button: &str, input: crate::fields::Field<'_>| {
         let question = format!(
             "Change the data of {service}? What is replaced is kept as a backup for a week."
@@ -64,21 +60,30 @@ async fn show(
             },
         )
     };
-    Ok(page.fixed(html! {
+    let page = page.fixed(html! {
         h2 { "Import into " (service) }
         p .hint { "Tables and files with the same names are replaced, and everything else stays." }
         (form("import", "Import", field("Dump or archive", "file").input("file").hint("SQL, the output of pg_dump, or a tar.gz for a directory.")))
         h2 { "Restore a file" }
         p .hint { "All data is replaced." }
         (form("restore", "Upload and restore", field("Downloaded backup", "file").input("file")))
-        @if !windows.is_empty() {
-            h2 { "Go back to a time" }
-            @for window in &windows {
-                p .hint { "Any time from " (time(window.from)) " until " @if window.is_open { "now" } @else { (time(window.until)) } "." }
-            }
-            (form("recover", "Go back", field("Time", "to").input("datetime-local").hint("In the time zone of this device.")))
+    });
+    let Some(archive) = archive else {
+        return Ok(page);
+    };
+    let windows = html! {
+        h2 { "Go back to a time" }
+        @for window in &archive.windows {
+            p .hint { "Any time from " (time(window.from)) " until " @if window.is_open { "now" } @else { (time(window.until)) } "." }
         }
-    }))
+        @if let Some(reason) = &archive.unavailable { p .note { (sentence(reason)) } }
+    };
+    let time = field("Time", "to")
+        .input("datetime-local")
+        .hint("In the time zone of this device.");
+    Ok(page
+        .live("windows", windows)
+        .fixed(form("recover", "Go back", time)))
 }
 
 #[derive(Deserialize)]
@@ -107,5 +112,10 @@ async fn run(
         .option("workspace", app.view.workspace.as_str())
         .operands(&[&app.view.name, service.as_str()]);
     let link = ready(Some((app.path("/services"), "All services")));
-    Ok(respond(visitor, vec![step.reading(file)], link))
+    let steps = vec![step.reading(file)];
+    Ok(respond(
+        visitor,
+        async |output| output.run(steps).await,
+        link,
+    ))
 }

@@ -1,5 +1,6 @@
-//! Rare actions: run a command, deploy to another workspace, delete the application.
+//! Rare actions: run a command, stop, deploy to another workspace, delete the application.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -9,14 +10,16 @@ use common::api::runs::{START, StartRun};
 use common::api::{CopyRequest, NoQuery, definitions, workspaces};
 use common::id::{ApplicationId, InstanceTypeName};
 use common::rights::UserRole;
+use common::workspace::Workspace;
 use http::StatusCode;
-use maud::html;
+use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::review::{CONFIRMED, review};
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::action;
+use crate::fields::{action, parse};
 use crate::labels::current;
 use crate::page::{FormResponse, Page, form, page, redirect};
 
@@ -27,6 +30,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/stop", form(stop))
         .route("/apps/{application}/start", form(start))
         .route("/apps/{application}/copy", form(copy))
+        .route("/apps/{application}/publish", form(publish))
         .route("/apps/{application}/delete", form(delete))
 }
 
@@ -67,24 +71,17 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
                     @else { (action(&app.path("/stop"), "Stop", &format!("Stop all instances and crons of {name}?"), &[])) }
                 }
             }
-            @if !others.is_empty() {
-                section .card {
-                    h2 { "Deploy to another workspace" }
-                    p .hint { "Deploys the current release with the settings of the application in that workspace." }
-                    form .inline method="post" action=(app.path("/copy")) {
-                        select name="workspace" aria-label="Workspace" { @for one in others { option value=(one.stub) { (one.name) } } }
-                        button { "Deploy" }
-                    }
-                }
-            }
+            @if !others.is_empty() { (other_workspaces(&app, &others)) }
         }
         @if app.may(UserRole::Operator) {
             section .card {
                 h2 { "Delete " (name) }
                 p { "This stops all releases"
                     @if !services.is_empty() { " and deletes the data of these services: " b { (services.join(", ")) } }
-                    ". You cannot undo this."
-                    @if !services.is_empty() { " A final backup of each database and directory is kept for a week." } }
+                    "."
+                    @if !services.is_empty() { " A final backup of each database and directory is kept for a week." }
+                    @if app.view.current.is_none() { " You cannot undo this." }
+                    @else { " Unless it is a preview, operators can bring it back within a week, on the page of its workspace." } }
                 form .inline method="post" action=(app.path("/delete")) {
                     label { "Type its name" input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
                     button .danger { "Delete " (name) }
@@ -92,6 +89,25 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             }
         }
     }))
+}
+
+fn other_workspaces(app: &ApplicationPage, others: &[&Workspace]) -> Markup {
+    let choice = |label| {
+        html! {
+            select name="workspace" aria-label=(label) { @for one in others { option value=(one.stub) { (one.name) } } }
+        }
+    };
+    html! {
+        section .card {
+            h2 { "Deploy to another workspace" }
+            p .hint { "Deploys the current release with the settings of the application in that workspace." }
+            form .inline method="post" action=(app.path("/copy")) { (choice("Workspace")) button { "Deploy" } }
+            p .hint { "Publishing also takes the settings, data and domains there. Requests wait during the copy, and workers and crons then stop here." }
+            form .inline method="post" action=(app.path("/publish")) {
+                (choice("Workspace to publish in")) button { "Publish" }
+            }
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -129,6 +145,25 @@ async fn copy(
     request: CopyRequest,
 ) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&COPY, id, &request).await?)
+}
+
+async fn publish(
+    visitor: Visitor,
+    id: ApplicationId,
+    fields: BTreeMap<String, String>,
+) -> PageResult<FormResponse> {
+    let workspace = parse(fields.get("workspace").map_or("", String::as_str))?;
+    let request = definitions::PublishRequest { workspace };
+    if fields.contains_key(CONFIRMED) {
+        return redirect_to_job(&visitor.change(&definitions::PUBLISH, id, &request).await?);
+    }
+    let app = ApplicationPage::of(&visitor, id).await?;
+    let comparison = visitor.compare(&definitions::PUBLISH, id, &request).await?;
+    let page = app.page("/more").fixed(html! {
+        p { "Publishing in " b { (request.workspace) } " replaces the data that the application has there. That data is kept for a week." }
+        (review(&comparison, &app.path("/publish"), &fields))
+    });
+    Ok(FormResponse::Show(Box::new(page)))
 }
 
 #[derive(Deserialize)]

@@ -23,7 +23,7 @@ use super::timeline::{EVENTS_SHOWN, timeline};
 use super::{ApplicationPage, alerts, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, TimeAxis, graph, has_request_count, is_measured};
+use crate::graph::{Line, TimeAxis, fitted, graph, has_request_count, is_measured};
 use crate::labels::{Tone, count_running, milli, missing, state, time, variant_label};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 
@@ -133,6 +133,11 @@ fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView
     let points = series
         .map(|series| series.points.as_slice())
         .unwrap_or_default();
+    let (all, points) = (
+        points,
+        fitted(points, |point| point.requests > 0 || is_measured(point)),
+    );
+    let skipped = all.len() - points.len();
     let seconds = statistics.map_or(1, |statistics| (statistics.step.0 / 1000).max(1));
     let silent = statistics.map_or(&[][..], |statistics| &statistics.silent);
     let line = |name, class, value: fn(&Point) -> Option<u64>| {
@@ -152,7 +157,11 @@ fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView
         }]
     };
     let axis = TimeAxis {
-        from: statistics.map_or_else(wall_clock, |statistics| statistics.from),
+        from: statistics.map_or_else(wall_clock, |statistics| {
+            statistics
+                .from
+                .after(Span::seconds(seconds * skipped as u64))
+        }),
         length: Span::seconds(seconds * points.len().saturating_sub(1) as u64),
         releases: versions
             .iter()
@@ -206,9 +215,12 @@ fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Marku
         let mut instances = types.flat_map(|one| &one.instances);
         version.is_current || instances.any(|one| one.state != InstanceState::Stopped)
     });
+    let mut with_instances: Vec<_> = with_instances.collect();
+    with_instances.sort_by_key(|version| !version.is_current);
     html! {
         @if app.view.versions.is_empty() {
-            p .empty { "Nothing is deployed yet. Use " code { "pm deploy" } ", " code { "git push" } " or the Repository tab." }
+            p .empty { "Nothing is deployed yet." @if app.may_change() { " "
+                a href={ "/new/archive?application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Deploy an archive" } ", or use the Repository tab." } }
         }
         @for version in with_instances {
             h2 { "Release " (version.number)

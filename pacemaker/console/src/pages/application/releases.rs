@@ -1,9 +1,10 @@
-//! The versions of an application, and its latest jobs.
+//! The releases of an application, the ways to a new one, and its latest jobs.
 
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::applications::ACT_ON_VERSION;
+use common::api::applications::{ACT_ON_VERSION, REBUILD, RebuildRequest};
+use common::api::rules::{SET_WEIGHT, Weight};
 use common::api::{JobFilter, NoQuery, VersionAction, VersionState, VersionView, jobs};
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobState};
@@ -12,9 +13,11 @@ use maud::{Markup, html};
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, author, state, time, variant_label};
+use crate::fields::action;
+use crate::labels::{Tone, author, current, state, time, variant_label};
 use crate::page::{FormResponse, Page, confirmation, folded, form, page};
 use crate::pages::jobs::{job_state, title};
+use crate::pages::new_application::update_form;
 
 /// The number of jobs to list below the versions.
 const JOBS_SHOWN: u64 = 30;
@@ -23,6 +26,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/releases", page(show))
         .route("/apps/{application}/versions/{version}/{action}", form(act))
+        .route("/apps/{application}/rebuild", form(rebuild))
+        .route("/apps/{application}/weight", form(set_weight))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
@@ -37,7 +42,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     );
     let (app, jobs) = (app?, jobs?);
     let view = &app.view;
-    Ok(app.page("/releases").live(
+    Ok(app.page("/releases").fixed(new_release(&app)).live(
         "releases",
         html! {
             @if view.versions.is_empty() { p .empty { "No deployments yet." } }
@@ -64,6 +69,25 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     ))
 }
 
+/// The forms that make a release from new code, or from a new build.
+fn new_release(app: &ApplicationPage) -> Markup {
+    let release = current(&app.view).or_else(|| app.view.versions.first());
+    let path = app.path("/rebuild");
+    html! { @if let Some(release) = release.filter(|_| app.may_change()) {
+        details .card {
+            summary { "New release" }
+            (update_form(&app.view, release))
+            @if release.is_current { div .actions .below {
+                span .hint { "Or with the same code:" }
+                (action(&path, "Build again", "", &[("promote", "true")]))
+                @if release.instance_types.iter().any(|one| one.image.is_some()) {
+                    (action(&path, "Pull newer images", "", &[("promote", "true"), ("pull", "true")]))
+                }
+            } }
+        }
+    } }
+}
+
 fn row(app: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
     let tone = match (version.is_current, version.state) {
         (true, _) => Tone::Good,
@@ -71,6 +95,8 @@ fn row(app: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
     };
     let label = if version.is_current {
         "current".to_owned()
+    } else if let Some(weight) = app.view.weight.filter(|one| one.version == version.number) {
+        format!("gets {} % of visitors", weight.percent)
     } else {
         variant_label(&version.state)
     };
@@ -78,7 +104,7 @@ fn row(app: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
     let failed = jobs.iter().find(is_its_failure);
     html! {
         tr {
-            th scope="row" { (version.number) div .throttle .hint { (description(version)) " " (time(version.created)) } }
+            th scope="row" { (version.number) div .narrow .hint { (description(version)) " " (time(version.created)) } }
             td {
                 (state(tone, &label))
                 @if let Some(job) = failed { small { a href={ "/jobs/" (job.id) } { "Deployment failed" } } }
@@ -130,6 +156,14 @@ fn actions(app: &ApplicationPage, version: &VersionView) -> Markup {
                 button .quiet { (label) }
             }
         }
+        @if is_running && app.view.current.is_some() {
+            @let share = app.view.weight.filter(|weight| weight.version == version.number);
+            form .quantity method="post" action=(app.path("/weight")) {
+                input type="hidden" name="version" value=(version.number);
+                input type="number" name="percent" min="1" max="99" value=(share.map_or(10, |weight| weight.percent)) aria-label="Percent of visitors" required;
+                " " button .quiet { "Send % of visitors" }
+            }
+        }
     }
 }
 
@@ -139,4 +173,20 @@ async fn act(
     _: NoQuery,
 ) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&ACT_ON_VERSION, names, &()).await?)
+}
+
+async fn rebuild(
+    visitor: Visitor,
+    id: ApplicationId,
+    request: RebuildRequest,
+) -> PageResult<FormResponse> {
+    redirect_to_job(&visitor.change(&REBUILD, id, &request).await?)
+}
+
+async fn set_weight(
+    visitor: Visitor,
+    id: ApplicationId,
+    weight: Weight,
+) -> PageResult<FormResponse> {
+    redirect_to_job(&visitor.change(&SET_WEIGHT, id, &weight).await?)
 }

@@ -12,18 +12,19 @@ use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::ApplicationPage;
+use super::{ApplicationPage, previews};
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, confirmation, folded, form, page, redirect};
-use crate::pages::connect::{follow, newest, reason};
 use crate::pages::entry::random_error;
+use crate::pages::new_application::repository::reason;
 use crate::pages::users::bad_request;
 use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/repository", page(show))
+        .route("/apps/{application}/previews", form(previews::change))
         .route("/apps/{application}/repository/fetch", form(fetch))
         .route("/apps/{application}/repository/secret", form(new_secret))
         .route(
@@ -66,13 +67,16 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
         html! { @if let Some(job) = job { p { a .button .main href={ "/jobs/" (job) } data-go { "View deployment" } } } },
     );
     match repository {
-        Ok(repository) => Ok(page.live("repository", connected(&app, &repository))),
+        Ok(repository) => {
+            let page = page.live("repository", connected(&app, &repository));
+            if repository.has_previews { previews::add(page, &visitor, &app).await } else { Ok(page) }
+        }
         // The application exists; otherwise, loading it would have failed.
         Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => Ok(page.live(
             "repository",
             html! {
-                p .empty { "No repository yet: this application is deployed with " code { "pm deploy" } " or " code { "git push" } ". "
-                    a href="/new" { "Connect a repository" } " with the same application name and workspace to deploy from it." }
+                p .empty { "No repository is connected. "
+                    a href={ "/new/repository?update=yes&application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Connect a repository" } " to deploy from it." }
             },
         )),
         Err(refusal) => Err(refusal),
@@ -89,7 +93,7 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
         }
         div .actions {
             form method="post" action=(app.path("/repository/fetch")) { button .main { "Deploy latest commit" } }
-            a .button href={ "/new?" (prefill_query(app, repository)) } { "Edit" }
+            a .button href={ "/new/repository?update=yes&" (prefill_query(app, repository)) } { "Edit" }
             form method="post" action=(app.path("/repository/secret")) {
                 (confirmation("Create a new webhook secret? A webhook with the old secret stops working."))
                 button { "New webhook secret" }
@@ -132,15 +136,24 @@ fn prefill_query(app: &ApplicationPage, repository: &RepositoryView) -> String {
         ("workspace", app.view.workspace.as_str()),
         ("url", repository.url.as_str()),
         ("branch", repository.branch.as_deref().unwrap_or_default()),
+        (
+            "directory",
+            repository.folder.directory.as_deref().unwrap_or_default(),
+        ),
+        (
+            "manifest",
+            repository.folder.manifest.as_deref().unwrap_or_default(),
+        ),
         ("previews", if repository.has_previews { "yes" } else { "" }),
     ];
     serde_urlencoded::to_string(query).unwrap_or_default()
 }
 
 async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
-    let after = newest(&visitor.get(&APPLICATION, id, &NoQuery {}).await?);
+    let versions = visitor.get(&APPLICATION, id, &NoQuery {}).await?.versions;
+    let after = versions.first().map(|one| one.number).unwrap_or_default();
     visitor.change(&FETCH, id, &()).await?;
-    follow(id, after)
+    redirect(format!("/apps/{id}/repository?after={after}"))
 }
 
 /// Replaces the secret of the webhook, and shows it once.

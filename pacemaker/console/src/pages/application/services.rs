@@ -6,7 +6,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::post;
 use common::api::applications::ServiceView;
-use common::api::backups::{TestDepth, TestRestore};
+use common::api::backups::{
+    BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetRequest, TestDepth, TestRestore,
+};
 use common::api::services::{
     BACK_UP, BackupPlan, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN,
     PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
@@ -40,6 +42,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
             page(show).merge(form(adding::create)),
         )
         .route("/apps/{application}/services-of", form(adding::share))
+        .route("/apps/{application}/backup-sets", form(back_up_set))
+        .route("/apps/{application}/backup-sets/restore", form(restore_set))
         .route(&format!("{one}/backup"), form(back_up))
         .route(&format!("{one}/export"), post(export::download))
         .route(
@@ -91,6 +95,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             @if app.view.services.is_empty() {
                 p .empty { "No services yet. Add one here or in the manifest." }
             }
+            (sets(&app))
             @for (service, activity) in app.view.services.iter().zip(&activities) {
                 (card(&app, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref() }, &nodes))
             }
@@ -101,6 +106,36 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }
     let add_forms = adding::forms(&visitor, &app).await?;
     Ok(page.fixed(add_forms))
+}
+
+/// The buttons for backups of all services together, whose data then fits together.
+fn sets(app: &ApplicationPage) -> Markup {
+    let own = || {
+        app.view
+            .services
+            .iter()
+            .filter(|one| one.of.is_none() && one.is_used)
+    };
+    let parts = || {
+        app.view
+            .services
+            .iter()
+            .flat_map(|one| &one.backups)
+            .filter_map(|one| Some((one.set?, one.at)))
+    };
+    let complete =
+        parts().filter(|(set, _)| parts().filter(|(other, _)| other == set).count() == set.size);
+    let newest = complete.map(|(set, at)| (set.number, at)).max();
+    html! { @if app.may_change() && own().count() > 1 {
+        div .inline {
+            (action(&app.path("/backup-sets"), "Back up all together", "", &[]))
+            @if let Some((number, at)) = newest {
+                @let question = format!("Replace the data of all services with set {number}? What is replaced is kept for a week.");
+                (action(&app.path("/backup-sets/restore"), "Restore all", &question, &[("set", &number.to_string())]))
+                span .hint { "Set " (number) ", " (time(at)) }
+            }
+        }
+    } }
 }
 
 /// The measurements of a service, if there are any.
@@ -306,6 +341,24 @@ fn redirect_back(id: ApplicationId) -> PageResult<FormResponse> {
 async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&BACK_UP, names, &()).await?;
+    redirect_back(id)
+}
+
+async fn back_up_set(
+    visitor: Visitor,
+    id: ApplicationId,
+    request: SetRequest,
+) -> PageResult<FormResponse> {
+    visitor.change(&BACK_UP_SET, id, &request).await?;
+    redirect_back(id)
+}
+
+async fn restore_set(
+    visitor: Visitor,
+    id: ApplicationId,
+    request: RestoreSetRequest,
+) -> PageResult<FormResponse> {
+    visitor.change(&RESTORE_SET, id, &request).await?;
     redirect_back(id)
 }
 

@@ -65,8 +65,7 @@ async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageRes
                 label { "Value" textarea name="value" rows="1" autocomplete="off" spellcheck="false" { (value.unwrap_or_default()) } }
                 (types(&app, &chosen.instance_type))
                 label .check { input type="checkbox" name="secret" value="yes" checked[is_secret]; "Secret (cannot be viewed after saving)" }
-                button .main { "Save" }
-                p .hint { "Saving restarts the application without downtime. You can roll back." }
+                div .actions { button .main { "Save" } span .hint { "This makes a new release, which you can roll back." } }
             }
             details .below {
                 summary { "Set several variables with one restart" }

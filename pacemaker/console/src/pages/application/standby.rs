@@ -11,7 +11,7 @@ use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, state, time};
+use crate::labels::{Tone, capitalized, state, time};
 use crate::page::{FormResponse, confirmation, redirect, sentence};
 
 fn is_postgres(service: &ServiceView) -> bool {
@@ -60,10 +60,28 @@ pub(super) fn section(
                 }
             }
         }
-        @for copy in service.best_copies() {
-            p .hint { "Copy: " (copy.name()) @if let Some(at) = copy.at { " of " (time(at)) } ", " (copy.describe()) }
+        dl .facts {
+            @for copy in service.best_copies() {
+                dt { (capitalized(&copy.name())) }
+                dd { (capitalized(&copy.location.to_string())) @if let Some(at) = copy.at { ", from " (time(at)) } }
+            }
+            @if let Some(activity) = activity {
+                dt { "Connections" }
+                dd {
+                    (activity.connections) " of " (activity.connections_max)
+                    @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag)) " left to apply" }
+                    @for session in &activity.slow { small { (sentence(&session.describe())) " " code { (session.query) } } }
+                }
+            }
+            @if let Some(risk) = &service.risk {
+                dt { "Risk" }
+                // The commands that follow the first sentence are for those who have a terminal.
+                dd { @match risk.split_once(". ") {
+                    Some((cost, help)) => details .folded { summary { (sentence(cost)) } (sentence(help)) },
+                    None => (sentence(risk)),
+                } }
+            }
         }
-        @if let Some(risk) = &service.risk { p .hint { (sentence(risk)) } }
         @if may_change {
             form method="post" action=(path) {
                 input type="hidden" name="wanted" value=(service.standby.is_none());
@@ -73,15 +91,6 @@ pub(super) fn section(
                 } @else {
                     button .quiet { "Add standby" }
                 }
-            }
-        }
-        @if let Some(activity) = activity {
-            p .hint {
-                (activity.connections) " of " (activity.connections_max) " connections"
-                @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag).to_string()) " left to apply" }
-            }
-            @for session in &activity.slow {
-                p { (sentence(&session.describe())) " " code { (session.query) } }
             }
         }
     }

@@ -1,0 +1,177 @@
+//! Connects a repository, and follows its first deployment, which the cluster itself runs.
+
+use common::api::applications::VIEW as APPLICATION;
+use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, VIEW};
+use common::api::{ApplicationView, NoQuery};
+use common::id::ApplicationId;
+use common::repository::{FetchTask, Keys, ProjectFolder};
+use common::secret::Secret;
+use maud::{Markup, html};
+
+use super::deploy::{FormValues, Submission};
+use crate::api_calls::{PageResult, Visitor};
+use crate::commands::{Step, Transcript, bytes_of};
+use crate::fields::{field, invalid, optional};
+use crate::labels::capitalized;
+use crate::pages::entry::random_error;
+use crate::session;
+
+/// The fields that most repositories do not need.
+pub(super) fn rare_fields(query: &FormValues) -> Markup {
+    html! {
+        details .whole open[query.has("directory") || query.has("manifest")] {
+            summary { "Repository with several applications" }
+            div .fields .across {
+                (field("Directory", "directory").value(query.get("directory")).placeholder("backend"))
+                (field("Manifest", "manifest").value(query.get("manifest")).placeholder("manifest.yml"))
+            }
+        }
+        details .whole {
+            summary { "Private repository" }
+            div .fields .across {
+                (field("Username", "user").hint("For HTTPS."))
+                (field("Token or password", "password").input("password"))
+                (field("Host key", "known_hosts").hint("For SSH: the host's line from known_hosts."))
+                div .whole { (field("Private key", "private_key").lines(3)) }
+            }
+        }
+        div .whole { (field("Create a preview for each pull request", "previews").value(query.get("previews")).checkbox()) }
+        @if query.has("url") { p .whole .hint { "Stored credentials stay, but the plan needs them typed in. A different URL needs its own, and a new webhook secret." } }
+    }
+}
+
+/// The repository that a form names.
+fn task(values: &FormValues) -> FetchTask {
+    let text = |name| optional(values.get(name));
+    FetchTask {
+        url: values.get("url").to_owned(),
+        branch: text("branch"),
+        folder: ProjectFolder {
+            directory: text("directory"),
+            manifest: text("manifest"),
+        },
+        keys: Keys {
+            user: text("user"),
+            password: text("password").map(Secret::new),
+            // A key must end with a line break, which forms remove.
+            private_key: text("private_key")
+                .map(|key| Secret::new(format!("{}\n", key.replace("\r\n", "\n")))),
+            known_hosts: text("known_hosts"),
+        },
+        forge: None,
+    }
+}
+
+/// The command that shows the plan.
+pub(super) fn plan(form: &Submission) -> Step {
+    let input = bytes_of(serde_json::json!(task(&form.values)).to_string());
+    let step = form
+        .step(&["git", "plan"])
+        .option("assume-command", form.values.get("command"));
+    step.operands(&[form.name.as_str()]).reading(input)
+}
+
+pub(super) async fn deploy(
+    form: &Submission,
+    output: &Transcript,
+    existing: Option<ApplicationView>,
+) -> PageResult<()> {
+    let (visitor, task) = (&output.visitor, task(&form.values));
+    let source = task
+        .branch
+        .clone()
+        .unwrap_or_else(|| MAIN_BRANCH.to_owned());
+    let request = ConnectRepository {
+        workspace: form.workspace.clone(),
+        application: form.name.clone(),
+        hook_secret: hook_secret(visitor, existing.as_ref(), &task.url).await?,
+        url: task.url,
+        branch: task.branch,
+        folder: task.folder,
+        has_previews: form.values.has("previews"),
+        has_public_previews: None,
+        keys: Some(task.keys).filter(|keys| *keys != Keys::default()),
+    };
+    let id = visitor.change(&CONNECT, (), &request).await?.application;
+    visitor.change(&FETCH, id, &()).await?;
+    output.print(&format!("fetching {source}")).await;
+    let Some(failure) = follow(output, id).await? else {
+        return Ok(());
+    };
+    if existing.is_none()
+        && visitor
+            .get(&APPLICATION, id, &NoQuery {})
+            .await?
+            .versions
+            .is_empty()
+    {
+        // This deletes the application that was just created, unless it has corrections.
+        visitor.change(&DISCONNECT, id, &()).await?;
+    }
+    Err(invalid(reason(&failure)))
+}
+
+/// Shows the jobs of an application until its repository is deployed. Returns the reason if that failed.
+async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<String>> {
+    let visitor = &output.visitor;
+    let (mut changes, mut shown) = (visitor.console.changes.clone(), None);
+    loop {
+        changes.mark_unchanged();
+        let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
+        let job = visitor.get(&APPLICATION, id, &NoQuery {}).await?.job;
+        let is_branch = |source: &String| !source.starts_with('#');
+        if !repository.waiting.iter().any(is_branch) {
+            let mut fetches = repository.fetches.into_iter();
+            let last = fetches.rfind(|fetch| is_branch(&fetch.source));
+            return Ok(last.and_then(|fetch| fetch.failure));
+        } else if let Some(job) = job.filter(|job| shown != Some(*job)) {
+            shown = Some(job);
+            // The fetch has the result: after a failed job, it may try again with the port that it found.
+            drop(
+                output
+                    .run(vec![Step::new(&["job", "follow", &job.to_string()])])
+                    .await,
+            );
+        } else if changes.changed().await.is_err() {
+            return Err(invalid(
+                "the pacemaker is stopping, but the deployment continues",
+            ));
+        }
+    }
+}
+
+/// The reason in an error message of `pm`, with its advice adapted to the console.
+pub(in crate::pages) fn reason(failure: &str) -> String {
+    let Some((_, rest)) = failure.split_once("why: ") else {
+        return failure.to_owned();
+    };
+    let (reason, next) = rest.split_once("next: ").unwrap_or((rest, ""));
+    let reason = reason
+        .trim()
+        .trim_start_matches("fatal: ")
+        .trim_end_matches('.');
+    if next.contains("--user") {
+        return format!("{reason}. Enter the credentials under “Private repository”.");
+    }
+    format!("{reason}. {}", capitalized(next.trim()))
+        .trim_end()
+        .to_owned()
+}
+
+/// A new secret for webhooks; none if the repository is already connected, so that its webhook keeps working.
+async fn hook_secret(
+    visitor: &Visitor,
+    existing: Option<&ApplicationView>,
+    url: &str,
+) -> PageResult<Option<Secret>> {
+    if let Some(view) = existing {
+        match visitor.get(&VIEW, view.id, &NoQuery {}).await {
+            Ok(repository) if repository.url == url => return Ok(None),
+            Err(refusal) if refusal.0.status >= 500 => return Err(refusal),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    session::new_secret()
+        .map(Some)
+        .map_err(|error| random_error(&error))
+}
