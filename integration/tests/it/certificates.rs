@@ -2,7 +2,7 @@
 
 mod authority;
 mod browser;
-mod dns;
+pub(crate) mod dns;
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,6 +1,7 @@
 //! The console, in the system's browser.
 
 mod endpoints;
+mod second_day;
 mod second_factor;
 
 use std::io::Read as _;
@@ -9,8 +10,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use common::api::runs::SESSION;
 use common::api::sessions::OPEN_CONSOLE;
+use common::frames::{FrameKind, frame};
 use flate2::read::GzDecoder;
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt as _, stream};
 use integration::DevProcess;
 use reqwest::StatusCode;
 use testing::{need, require};
@@ -153,6 +158,37 @@ async fn console_sign_in_link_works_only_once() -> Result<()> {
     let forged = browser.post(restart).header("cookie", session);
     let forged = forged.header("sec-fetch-site", "same-site").send().await?;
     ensure!(forged.status() == 403);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_user_runs_at_most_ten_commands_at_once() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let secrets: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(dev.data().join("secrets.json"))?)?;
+    let token = secrets["administrator_token"]
+        .as_str()
+        .context("the cluster has a token")?;
+    let url = format!("{}{}", dev.api()?, SESSION.path);
+    // This command waits for the end of its input, which never comes.
+    let start = async || {
+        let begin = frame(FrameKind::Begin, br#"["app", "validate"]"#);
+        let input = stream::iter([std::io::Result::Ok(begin)]).chain(stream::pending());
+        let request = browser()?.post(&url).bearer_auth(token);
+        anyhow::Ok(
+            request
+                .body(reqwest::Body::wrap_stream(input))
+                .send()
+                .await?,
+        )
+    };
+
+    let running = try_join_all((0..10).map(|_| start())).await?;
+    let refused = start().await?;
+
+    ensure!(running.iter().all(|one| one.status().is_success()));
+    ensure!(refused.status() == StatusCode::CONFLICT);
     dev.mark_passed();
     Ok(())
 }

@@ -20,7 +20,7 @@ const PYTHON: &str = "/usr/bin/python3";
 pub(crate) struct Receivers {
     directory: TempDir,
     pub(crate) http: String,
-    smtp: String,
+    pub(crate) smtp: String,
     /// The URLs of the servers with STARTTLS and with TLS.
     secure_smtp: [String; 2],
     _process: Child,

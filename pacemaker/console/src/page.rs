@@ -1,26 +1,27 @@
-//! The frame of all pages, how they stay up to date, and how forms are processed.
+//! The frame of all pages, and how they are served. `live` keeps them up to date, and `form` processes their forms.
 
+mod form;
 pub(crate) mod live;
+mod text;
 
 use std::sync::Arc;
 
-use axum::extract::{FromRequest as _, FromRequestParts, Path, Query, RawForm, Request};
+use axum::extract::{FromRequestParts, Path, Query};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use axum::routing::{MethodRouter, get, post};
-use bytes::Bytes;
-use common::api::{NoQuery, Problem};
+use axum::routing::{MethodRouter, get};
+use common::api::Problem;
 use common::rights::UserRole;
-use common::secret::Secret;
 use futures_util::future::BoxFuture;
-use http::header::{HeaderMap, REFERER};
+use http::header::HeaderMap;
 use http::{StatusCode, Uri};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect};
+pub(crate) use self::text::{field_error, folded, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::{capitalized, changed_variables};
 use crate::rights::Rights;
-use crate::{Console, assets, session, visitor_connection};
+use crate::{Console, assets};
 
 /// A page: its parts from top to bottom.
 #[derive(Debug)]
@@ -279,19 +280,6 @@ where
     }
 }
 
-/// The response to a form.
-#[derive(Debug)]
-pub(crate) enum FormResponse {
-    /// Redirect to this path.
-    Go(String),
-    /// Show this page, which contains a secret and cannot be loaded again.
-    Show(Box<Page>),
-    /// Show the form again, with the reason below the field that was not accepted.
-    Invalid(Box<Page>),
-    /// Continue with a new session, and redirect to this path.
-    SignIn(Secret, &'static str),
-}
-
 /// The links to the pages that share a heading: each a path and a label.
 pub(crate) fn tabs<'a>(
     name: &str,
@@ -303,135 +291,6 @@ pub(crate) fn tabs<'a>(
             @for (path, label) in all { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } }
         }
     }
-}
-
-/// Redirects to a path.
-pub(crate) fn redirect(path: impl Into<String>) -> PageResult<FormResponse> {
-    Ok(FormResponse::Go(path.into()))
-}
-
-/// Adds a confirmation to a form. The script asks for it in a dialog; without the script, a page does.
-pub(crate) fn confirmation(question: &str) -> Markup {
-    html! { input type="hidden" name=(QUESTION) value=(question); }
-}
-
-/// The form field that contains the question.
-const QUESTION: &str = "ask";
-
-/// The page that asks for confirmation, if the form requires it. Confirming sends the same fields without the
-/// question.
-fn confirmation_page(fields: &[u8], path: &str, back_url: &str) -> Option<Page> {
-    let fields: Vec<(String, String)> = serde_urlencoded::from_bytes(fields).ok()?;
-    let (questions, rest): (Vec<_>, Vec<_>) =
-        fields.into_iter().partition(|(name, _)| name == QUESTION);
-    let (_, question) = questions.into_iter().next()?;
-    let page = Page::new(Section::Outside, "Are you sure?").fixed(html! {
-        h1 { "Are you sure?" }
-        p { (question) }
-        form .actions method="post" action=(path) {
-            @for (name, value) in &rest { input type="hidden" name=(name) value=(value); }
-            a .button href=(back_url) { "Cancel" }
-            button .main { "Continue" }
-        }
-    });
-    Some(page)
-}
-
-/// Processes a form, and redirects or shows the result.
-pub(crate) fn form<P, B, D, F>(handler: D) -> MethodRouter<Arc<Console>>
-where
-    P: DeserializeOwned + Send + 'static,
-    B: DeserializeOwned + Send + 'static,
-    D: Fn(Visitor, P, B) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = PageResult<FormResponse>> + Send + 'static,
-{
-    serve_form::<P>(Arc::new(move |visitor, names, fields| {
-        match read_fields(&fields) {
-            Ok(body) => Box::pin(handler(visitor, names, body)),
-            Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
-        }
-    }))
-}
-
-fn serve_form<P: DeserializeOwned + Send + 'static>(
-    handler: Erased<P, Bytes, FormResponse>,
-) -> MethodRouter<Arc<Console>> {
-    post(
-        move |visitor: Visitor,
-              headers: HeaderMap,
-              params: PageParameters<P, NoQuery>,
-              request: Request| async move {
-            let back_url = referer_path(&headers);
-            let path = request.uri().path().to_owned();
-            let fields = fields_of(request).await;
-            let question = fields.as_ref().ok();
-            let question = question.and_then(|fields| confirmation_page(fields, &path, &back_url));
-            if let Some(page) = question {
-                let rights = visitor.rights().await.ok();
-                return Html(page.render(rights.as_ref()).into_string()).into_response();
-            }
-            let result = match fields {
-                Ok(fields) => handler(visitor.clone(), params.names, fields).await,
-                Err(refusal) => Err(refusal),
-            };
-            match result {
-                Ok(FormResponse::Go(path)) => Redirect::to(&path).into_response(),
-                Ok(FormResponse::Show(page)) => {
-                    let rights = visitor.rights().await.ok();
-                    let page = page.shown_once();
-                    Html(page.render(rights.as_ref()).into_string()).into_response()
-                }
-                Ok(FormResponse::Invalid(page)) => {
-                    let rights = visitor.rights().await.ok();
-                    let page = Html(page.render(rights.as_ref()).into_string());
-                    (StatusCode::UNPROCESSABLE_ENTITY, page).into_response()
-                }
-                Ok(FormResponse::SignIn(token, path)) => session::begin(&headers, &token, path),
-                Err(refusal) => {
-                    let rights = visitor.rights().await.ok();
-                    refuse(&refusal, rights.as_ref(), &back_url, Some(&back_url))
-                }
-            }
-        },
-    )
-}
-
-/// Reads the fields of a form.
-pub(crate) async fn read_form<B: DeserializeOwned>(request: Request) -> PageResult<B> {
-    read_fields(&fields_of(request).await?)
-}
-
-async fn fields_of(request: Request) -> PageResult<Bytes> {
-    let form = RawForm::from_request(request, &()).await;
-    let RawForm(fields) = form.map_err(|error| invalid_form(error.to_string()))?;
-    Ok(fields)
-}
-
-pub(crate) fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
-    serde_urlencoded::from_bytes(fields).map_err(|error| {
-        invalid_form(format!(
-            "Reload the page and try again: a field is missing or invalid ({error})."
-        ))
-    })
-}
-
-fn invalid_form(reason: String) -> Refusal {
-    Refusal::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "Could not read the form.",
-        reason,
-    )
-}
-
-/// The path of the page that contained the form; `/` if the referrer is another site.
-fn referer_path(headers: &HeaderMap) -> String {
-    let referer = headers
-        .get(REFERER)
-        .and_then(|referer| referer.to_str().ok());
-    let uri: Option<Uri> = referer.and_then(|referer| referer.parse().ok());
-    let same_host = uri
-        .filter(|uri| uri.authority().map(|one| one.as_str()) == visitor_connection::host(headers));
-    same_host.map_or_else(|| "/".to_owned(), |uri| path_of(&uri))
 }
 
 pub(crate) fn path_of(uri: &Uri) -> String {
@@ -478,45 +337,6 @@ fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -
     (status, Html(page.render(rights).into_string())).into_response()
 }
 
-/// Formats an error of the API as a sentence: it starts in lower case, and has names in backticks.
-pub(crate) fn sentence(text: &str) -> Markup {
-    let mut sentence = capitalized(text);
-    if sentence.ends_with(|last: char| last.is_alphanumeric() || matches!(last, '`' | ')')) {
-        sentence.push('.');
-    }
-    let mut parts = sentence.split('`');
-    html! {
-        (parts.next().unwrap_or_default())
-        @while let Some(name) = parts.next() {
-            @match parts.next() {
-                Some(after) => { code { (name) } (after) },
-                None => { "`" (name) },
-            }
-        }
-    }
-}
-
-/// Says why the value of a field was not accepted. The script puts this below that field, and keeps the input.
-pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
-    html! { p .trouble .refusal role="alert" data-field=(field) { (sentence(reason)) } }
-}
-
-/// The longest text that is shown unfolded: about two lines.
-const UNFOLDED_MAX_CHARACTERS: usize = 160;
-
-/// Formats a text as a sentence. A long one is folded away behind its beginning, or the number of its variables.
-pub(crate) fn folded(text: &str) -> Markup {
-    let summary = match changed_variables(text).len() {
-        count @ 4.. => format!("Changed {count} variables"),
-        _ if text.chars().count() > UNFOLDED_MAX_CHARACTERS => {
-            let start = text.chars().take(UNFOLDED_MAX_CHARACTERS / 2);
-            format!("{}…", start.collect::<String>())
-        }
-        _ => return html! { div { (sentence(text)) } },
-    };
-    html! { details .folded { summary { (sentence(&summary.replace('`', ""))) } (sentence(text)) } }
-}
-
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         explain(&self, None, None)
@@ -531,23 +351,3 @@ impl IntoResponse for Page {
 
 /// Empty markup.
 pub(crate) const EMPTY: Markup = PreEscaped(String::new());
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn api_messages_are_rendered_as_sentences_with_code_spans() {
-        for (text, expected) in [
-            ("there is no `a<b`", "There is no <code>a&lt;b</code>."),
-            (
-                "`a` and `b` differ",
-                "<code>a</code> and <code>b</code> differ.",
-            ),
-            ("one ` alone", "One ` alone."),
-            ("", ""),
-        ] {
-            assert_eq!(sentence(text).into_string(), expected);
-        }
-    }
-}

@@ -53,7 +53,7 @@ pub(crate) fn run(
                 // The application has stopped, so its databases need no copies.
                 archive::pack(&parts, &Copies::new().map_err(copy_error)?, output)?;
             }
-            // The agent has been told to start nothing here. It must remember that even after a power cut, because
+            // The agent must start nothing here from now on. It must remember that even after a power cut, because
             // another machine will soon have the files.
             return sync(&replaced)
                 .map_err(|error| failed(format!("could not write to the disk: {error}")));

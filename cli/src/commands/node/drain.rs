@@ -93,7 +93,7 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
     })
 }
 
-/// What happens to data on the node. It stays if no other node can take it, or if a pacemaker is too old to move it.
+/// Describes the move of data off the node. It stays if no other node can take it, or if a pacemaker is too old to move it.
 fn describe_data(seen: &NodeView, data: &StoredData) -> String {
     let StoredData {
         workspace,

@@ -7,12 +7,13 @@ use anyhow::{Result, ensure};
 use integration::{DevOptions, DevProcess, PmOutput, PortRange, eventually};
 use testing::{need, require};
 use tokio::net::TcpStream;
+use tokio::process::Child;
 
 use super::authority::{Authority, run};
 use super::{ANY, until};
 
 /// The TSIG key, in base64.
-const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=";
+pub(crate) const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=";
 /// Another client is waiting for the TXT record.
 const ZONE: &str = "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n_acme-challenge.shops TXT foreign\n";
 
@@ -22,6 +23,20 @@ async fn set(dev: &DevProcess, words: &str, secret: &str) -> Result<PmOutput> {
         .chain(words.split(' '))
         .collect();
     PmOutput::with_input(&dev.config_home(), &arguments, secret).await
+}
+
+/// Starts a name server for `example.test`, which accepts updates with the key `acme`.
+pub(crate) fn start_name_server(dir: &Path, port: u16) -> Result<Child> {
+    let directory = dir.display();
+    let configuration = format!(
+        "server:\n  listen: 127.0.0.1@{port}\n  rundir: {directory}\ndatabase:\n  storage: {directory}\n\
+         key:\n  - id: acme\n    algorithm: hmac-sha256\n    secret: {KEY}\n\
+         acl:\n  - id: acme\n    key: acme\n    action: update\n\
+         zone:\n  - domain: example.test\n    file: {directory}/zone\n    acl: acme\n"
+    );
+    fs::write(dir.join("knot.conf"), configuration)?;
+    fs::write(dir.join("zone"), ZONE)?;
+    run(dir, "knotd", &["-c", "knot.conf"])
 }
 
 async fn wait_for_port(port: u16) -> Result<()> {
@@ -38,16 +53,8 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     };
     let dev = DevProcess::start_with(options).await?;
     let (dir, ports) = (dev.directory(), PortRange::take()?);
-    let (port, directory) = (*ports.ports().start(), dir.display());
-    let configuration = format!(
-        "server:\n  listen: 127.0.0.1@{port}\n  rundir: {directory}\ndatabase:\n  storage: {directory}\n\
-         key:\n  - id: acme\n    algorithm: hmac-sha256\n    secret: {KEY}\n\
-         acl:\n  - id: acme\n    key: acme\n    action: update\n\
-         zone:\n  - domain: example.test\n    file: {directory}/zone\n    acl: acme\n"
-    );
-    fs::write(dir.join("knot.conf"), configuration)?;
-    fs::write(dir.join("zone"), ZONE)?;
-    let _knot = run(dir, "knotd", &["-c", "knot.conf"])?;
+    let port = *ports.ports().start();
+    let _knot = start_name_server(dir, port)?;
     let records = async || {
         let mut query = tokio::process::Command::new("kdig");
         query.args(["@127.0.0.1", "+tcp", "+short", "-p", &port.to_string()]);

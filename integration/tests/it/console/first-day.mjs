@@ -22,6 +22,8 @@ async function deployArchive(page) {
   await page.getByLabel("Archive").setInputFiles(archive);
   await page.getByLabel("Application name").fill("radicale");
   await run(page, "Deploy", "already has an application");
+  await page.getByLabel("Application name").fill("other-than-in-the-manifest");
+  assert.match(await run(page, "Show the plan"), /other-than-in-the-manifest/);
   await page.getByLabel("Application name").fill("shop");
   await page.getByLabel("Start command").fill("python3 -u app.py %(port)d");
   assert.match(await run(page, "Show the plan"), /web/);
@@ -109,6 +111,9 @@ async function downloadFile(page) {
   await follow(page, "Services");
   await follow(page, "Files");
   const row = page.getByRole("row", { name: FILE_NAME });
+  await row.waitFor();
+  // Listing files is a job, so a page that followed changes would start one after another.
+  assert.equal(await page.locator("main[data-live]").count(), 0);
   const [download] = await Promise.all([page.waitForEvent("download"), row.getByRole("button").click()]);
   assert.equal(Buffer.concat(await (await download.createReadStream()).toArray()).toString(), "<script>\n");
   await inspect(page, modules);

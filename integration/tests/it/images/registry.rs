@@ -29,7 +29,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Starts a private registry that has `busybox:1`.
-    pub(super) async fn start() -> Result<Self> {
+    pub(crate) async fn start() -> Result<Self> {
         require(&[
             need::ROOT,
             need::REGISTRY,
@@ -79,7 +79,7 @@ impl Registry {
     }
 
     /// Builds an image and pushes it. `FROM library/busybox:1` names the base.
-    pub(super) async fn push(&self, name: &str, dockerfile: &str) -> Result<()> {
+    pub(crate) async fn push(&self, name: &str, dockerfile: &str) -> Result<()> {
         let root = self.directory.path();
         fs::write(root.join("context/Dockerfile"), dockerfile)?;
         let target = format!("docker://{}/{name}", self.host);

@@ -26,7 +26,7 @@ class Webhooks(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"])).decode()
         is_closed = os.path.exists("closed")
         if not is_closed:
-            note(to=self.path, id=self.headers["Idempotency-Key"], body=body)
+            note(to=self.path, id=self.headers.get("Idempotency-Key", ""), body=body)
         self.send_response(503 if is_closed else 200)
         self.end_headers()
 

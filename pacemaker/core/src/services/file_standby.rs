@@ -28,7 +28,7 @@ use crate::transition::Transition;
 pub struct StepFileStandby {
     /// The application that has the files.
     pub application: ApplicationId,
-    /// What has happened.
+    /// The step to record.
     pub step: FileStandbyStep,
 }
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::BackupRunner;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 
-/// How long a drain waits at its start, and after a user's own move, so that a script can choose the targets itself.
+/// The delay at the start of a drain, and after a user's own move, so that a script can choose the targets itself.
 const HEAD_START: Duration = Duration::from_secs(5);
 /// The time between two attempts while the application is busy, or no node can take it.
 const DELAY: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use crate::services;
 
 /// How long a running server may take to answer: one that has much to read opens its port before it is ready.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the release may take that gives an application the new address of a server. It needs no build.
+/// The timeout of the release that gives an application the new address of a server. It needs no build.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time between two attempts to reach the server, or two looks at the reports of nodes.
 const DELAY: Duration = Duration::from_millis(500);

@@ -83,7 +83,7 @@ impl State {
         ))
     }
 
-    /// How to continue with the standby of files whose machine is down. None if that is not possible.
+    /// Advice for taking over with the standby of files whose machine is down. None if a takeover is not possible.
     pub(crate) fn takeover_advice(&self, owner: &Application) -> Option<String> {
         let (_, copy, at) = self.check_takeover(owner).ok()?;
         Some(format!(

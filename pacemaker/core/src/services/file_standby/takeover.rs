@@ -192,7 +192,7 @@ impl State {
         }
     }
 
-    /// True if every live router and heart has what the log said at this index.
+    /// True if every live router and heart has caught up with this index of the log.
     #[must_use]
     pub fn has_reached_all_nodes(&self, index: Generation, reports: &NodeReports) -> bool {
         let hearts = self
