@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +11,9 @@ use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, HostPattern, InstanceTypeName};
 use crate::rights::UserRole;
 use crate::time::Timestamp;
+
+/// The time for a slow DNS and a port that drops connections, with room to spare.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// List the domains of an application.
 pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<DomainView>>> = Endpoint::get(
@@ -46,6 +51,7 @@ pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<Domain
         "check the domain",
         "Check whether a domain of an application resolves to the cluster's routers",
     )
+    .waits_up_to(CHECK_TIMEOUT)
     .key(false)
     .role(UserRole::Developer);
 

@@ -22,7 +22,7 @@ pub(crate) const fn has_request_count(point: &Point, silent_nodes: &[NodeId]) ->
 }
 
 /// The fewest steps in a graph, so that the first figures do not look like a trend.
-const STEPS_SHOWN_MIN: usize = 7;
+const STEPS_SHOWN_MIN: usize = 5;
 
 /// The points from the first one with figures on. The time before that would only be an empty area.
 pub(crate) fn fitted<T>(points: &[T], has_figures: impl Fn(&T) -> bool) -> &[T] {
@@ -176,7 +176,7 @@ mod tests {
         let points: Vec<u64> = (0..60).collect();
         let start = |first| fitted(&points, |point| *point >= first)[0];
 
-        assert_eq!([start(20), start(59), start(99)], [20, 53, 0]);
+        assert_eq!([start(20), start(59), start(99)], [20, 55, 0]);
     }
 
     #[test]

@@ -58,7 +58,7 @@ pub(crate) fn last_lines(output: &str) -> Markup {
 pub(crate) fn viewer(lines: &[Markup], url: Option<&str>, empty: &str) -> Markup {
     html! {
         div .log-frame {
-            pre .log tabindex="0" aria-label="Output" data-follow=[url] {
+            pre .log tabindex="0" role="log" aria-live="off" aria-label="Output" data-follow=[url] {
                 @for line in lines { (line) }
             }
             p .empty hidden[!lines.is_empty()] { (empty) }

@@ -90,16 +90,20 @@ async fn check(
         let cluster = state.cluster().map(|(id, _)| id.to_owned());
         (cluster.unwrap_or_default(), port, state.router_addresses())
     });
-    let found = resolve(name, port, &cluster).await;
-    let mut missing = found.missing(name, port, &routers);
     let ports = api.read(|state| state.router_ports(api.routers)).http;
-    if missing.is_some() && ports != port {
-        let at_router = resolve(name, ports, &cluster).await;
-        if matches!(at_router.resolution, Resolution::Here(_)) {
-            missing = Some(format!(
-                "`{name}` leads to a router that listens on port {ports}, but browsers use port {port}: set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
-            ));
-        }
+    // A lookup can take ten seconds, so clients would not wait for two in a row.
+    let (found, is_at_other_port) = tokio::join!(resolve(name, port, &cluster), async {
+        ports != port
+            && matches!(
+                resolve(name, ports, &cluster).await.resolution,
+                Resolution::Here(_)
+            )
+    });
+    let mut missing = found.missing(name, port, &routers);
+    if missing.is_some() && is_at_other_port {
+        missing = Some(format!(
+            "`{name}` leads to a router that listens on port {ports}, but browsers use port {port}: set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
+        ));
     }
     Ok(DomainChecked {
         addresses: found.addresses,

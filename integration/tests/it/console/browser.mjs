@@ -96,7 +96,7 @@ export async function run(page, button, outcome = "Done") {
 }
 
 /// Checks a page with axe: wide and light, and narrow and dark. With PM_SCREENSHOTS, saves pictures of all four
-/// combinations in that directory, and only prints the faults.
+/// combinations in that directory.
 export async function inspect(page, modules) {
   await page.waitForLoadState("load");
   await page.evaluate(readFileSync(`${modules}/node_modules/axe-core/axe.min.js`, "utf8"));
@@ -112,7 +112,6 @@ export async function inspect(page, modules) {
       const all = violations.flatMap((one) => one.nodes.map((node) => `${one.id}: ${node.html} ${node.failureSummary}`));
       return document.documentElement.scrollWidth > innerWidth ? [...all, "wider than the screen"] : all;
     });
-    if (directory) for (const fault of faults) console.error(name, width, fault);
-    else assert.deepEqual(faults, [], `${page.url()} at ${width} pixels`);
+    assert.deepEqual(faults, [], `${page.url()} at ${width} pixels`);
   }
 }

@@ -257,9 +257,9 @@ fn empty_state(may_deploy: bool) -> Markup {
         div .empty {
             @if may_deploy {
                 h2 { "Deploy your first application" }
-                p { "Run this in your project's directory:" }
+                p { a href="/new/catalog" { "Install a ready one" } ", " a href="/new/archive" { "upload your project" } ", or " a href="/new/repository" { "deploy a repository" } "." }
+                p { "Or run this in your project's directory:" }
                 pre { "pm deploy" }
-                p { "Or " a href="/new/catalog" { "install a ready one" } ", or " a href="/new/repository" { "deploy a repository" } "." }
             } @else {
                 p { "You do not have access to any applications yet. An administrator can grant it under " b { "Users" } "." }
             }

@@ -1,5 +1,6 @@
 //! Databases and other services, their backups and passwords.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -203,9 +204,11 @@ fn card(
 }
 
 fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bool) -> Markup {
+    let mut all: Vec<_> = service.backups.iter().collect();
+    all.sort_by_key(|backup| Reverse(backup.number));
     html! {
-        @if !service.backups.is_empty() {
-            table .rows { tbody { @for backup in &service.backups {
+        @if !all.is_empty() {
+            table .rows { tbody { @for backup in all {
                 @let own = |verb: &str| path(&format!("backups/{}/{verb}", backup.number));
                 tr {
                     th scope="row" {
