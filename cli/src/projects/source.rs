@@ -8,7 +8,7 @@ mod input;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use super::temporary::TemporaryDirectory;
 use crate::error::{CommandError, CommandResult, code};
@@ -37,6 +37,9 @@ const ARCHIVES: [(&str, &[&str]); 8] = [
     (".txz", &["tar", "-xJf"]),
     (".tar.zst", &["tar", "--zstd", "-xf"]),
 ];
+
+/// The exit code with which `unzip` says that it has finished, but with warnings.
+const UNZIP_WARNING: i32 = 1;
 
 /// A repository on this machine.
 #[derive(Debug)]
@@ -265,14 +268,24 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source>
     fs::create_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
     let (program, options) = unpack.split_first().unwrap_or((&"tar", &[]));
     let mut command = Command::new(program);
-    command.args(options).arg(archive).current_dir(&directory);
-    run(command, program, &action)?;
+    command.args(options).arg(&archive).current_dir(&directory);
+    let status = command
+        .status()
+        .map_err(|error| spawn_error(program, &action, &error))?;
+    if *program == "unzip" && status.code() == Some(UNZIP_WARNING) {
+        // Windows separates paths with backslashes, which are only worth a warning if all files are intact.
+        let mut test = Command::new(program);
+        test.arg("-tqq").arg(&archive);
+        run(test, program, &action)?;
+    } else {
+        check_status(status, program, &action)?;
+    }
     // Archives of forges have a single directory at the top.
     let entries = fs::read_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
-    // Archives made on a Mac have another one with metadata.
+    // Archives made on a Mac have metadata next to it.
     let entries = entries
         .flatten()
-        .filter(|entry| entry.file_name() != "__MACOSX");
+        .filter(|entry| entry.file_name() != "__MACOSX" && entry.file_name() != ".DS_Store");
     let entries: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     let directory = match entries.as_slice() {
         [only] if only.is_dir() => only.clone(),
@@ -339,14 +352,18 @@ fn run_quietly(mut command: Command, program: &str, action: &str) -> CommandResu
 
 /// Runs a program that reports its own errors, and may ask for a password.
 pub(crate) fn run(mut command: Command, program: &str, action: &str) -> CommandResult {
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => {
-            let reason = format!("{program} ended with {status}; its own message is above");
-            Err(CommandError::new(code::FILE, action, reason))
-        }
-        Err(error) => Err(spawn_error(program, action, &error)),
+    let status = command
+        .status()
+        .map_err(|error| spawn_error(program, action, &error))?;
+    check_status(status, program, action)
+}
+
+fn check_status(status: ExitStatus, program: &str, action: &str) -> CommandResult {
+    if status.success() {
+        return Ok(());
     }
+    let reason = format!("{program} ended with {status}; its own message is above");
+    Err(CommandError::new(code::FILE, action, reason))
 }
 
 fn spawn_error(program: &str, action: &str, error: &io::Error) -> CommandError {
@@ -371,6 +388,31 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn zip_files_from_windows_and_macos_lead_to_their_project() {
+        testing::require(&[testing::need::UNZIP]);
+        let script = "import sys, zipfile
+with zipfile.ZipFile(sys.argv[1], 'w') as archive:
+    for name in sys.argv[2:]:
+        entry = zipfile.ZipInfo(name)
+        entry.create_system = 0
+        archive.writestr(entry, '')";
+        let directory = tempfile::tempdir().unwrap();
+        let archive = directory.path().join("shop.zip");
+        for names in [
+            &[r"shop\Procfile"][..],
+            &["shop/Procfile", ".DS_Store", "__MACOSX/._shop"],
+        ] {
+            let mut python = Command::new("python3");
+            python.args(["-c", script]).arg(&archive).args(names);
+            run(python, "python3", "test").unwrap();
+
+            let source = Source::open(&archive, None, None).unwrap();
+
+            assert!(source.directory.join("Procfile").is_file(), "{names:?}");
+        }
+    }
 
     #[test]
     fn fetched_source_cannot_link_to_local_files() {

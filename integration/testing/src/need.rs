@@ -51,6 +51,7 @@ programs! {
     SQLITE: "sqlite3" from "sqlite3",
     SSH: "ssh" from "openssh-client",
     SSHD: "sshd" from "openssh-server",
+    UNZIP: "unzip" from "unzip",
     USER_MODE_LINUX: "linux.uml" from "user-mode-linux",
     XFS: "mkfs.xfs" from "xfsprogs",
     ZSTD: "zstd" from "zstd",
