@@ -69,8 +69,9 @@ async fn unreachable_server_fails_fast_with_advice_on_what_to_bind() {
     ] {
         assert!(message.contains(&part), "{part} is missing in {message}");
     }
-    let pid = failed.pid.unwrap();
-    eventually("its end", || (!is_alive(pid)).then_some(()), String::new).await;
+    // The report has no PID if the process has ended already.
+    let has_ended = || failed.pid.is_none_or(|pid| !is_alive(pid));
+    eventually("its end", || has_ended().then_some(()), String::new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
