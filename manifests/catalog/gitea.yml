@@ -11,6 +11,9 @@ recipe:
   first_steps: |
     Sign in at ${URL} as ${ADMIN_USER}, and add users under Site Administration.
     Clone and push with that address; SSH is turned off.
+    Even public repositories need a sign-in. Keep it that way: through any repository that they can see, visitors
+    can read this version's passwords (CVE-2026-59774). Users who can push can run commands (CVE-2026-60004), so add
+    only people whom you trust.
     For email and other options, put sections of app.ini in the setting EXTRA_CONFIG.
 
 application:
@@ -65,6 +68,7 @@ application:
               JWT_SECRET = $JWT_SECRET
               [service]
               DISABLE_REGISTRATION = true
+              REQUIRE_SIGNIN_VIEW = true
               [openid]
               ENABLE_OPENID_SIGNIN = false
               [session]

@@ -2,7 +2,7 @@ manifest: {format: 1}
 
 recipe:
   name: mediawiki
-  version: &version "1.39"   # Debian 12's series; each build gets its latest security update
+  version: &version "1.39"   # Debian 12's series
   description: A private wiki, with the software behind Wikipedia
   questions:
     - {name: SITE_NAME, prompt: The wiki's name, default: Wiki}

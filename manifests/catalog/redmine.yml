@@ -2,7 +2,7 @@ manifest: {format: 1}
 
 recipe:
   name: redmine
-  version: &version "5.0"   # Debian 12's series; each build gets its latest security update
+  version: &version "5.0"   # Debian 12's series
   description: Project management with issues, time tracking and wikis
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}

@@ -2,7 +2,7 @@ manifest: {format: 1}
 
 recipe:
   name: wordpress
-  version: &version "6.1"   # Debian 12's series; each build gets its latest security update
+  version: &version "6.1"   # Debian 12's series
   description: Websites and blogs
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}

@@ -20,7 +20,15 @@ def guard() -> None:
     form = {"user_name": "visitor", "email": "visitor@example.com"}
     form |= {"password": "long-enough-1", "retype": "long-enough-1"}
     visitor.post("/user/sign_up", form=form).expect(403)
-    visitor.post("/api/v1/user/repos", json={"name": "guard"}).expect(401)
+    visitor.post("/api/v1/user/repos", json={"name": "guard"}).expect(401, 403)
+
+
+def require_hidden(repository: str) -> None:
+    """A visitor reaches no part of a public repository, least of all its renderer of markup."""
+    visitor = Client()
+    visitor.get(f"/{repository}", follow=False).expect(303)
+    visitor.post(f"/{repository}/markup", form={"text": "text"}, follow=False).expect(303)
+    visitor.get(f"/api/v1/repos/{repository}").expect(403)
 
 
 def write(text: str) -> None:
@@ -29,6 +37,7 @@ def write(text: str) -> None:
     require(created.json()["clone_url"].startswith(client.url), "the clone URL has another address")
     content = base64.b64encode(text.encode()).decode()
     client.post(f"{repositories}/{text}/contents/check.txt", json={"content": content}).expect(201)
+    require_hidden(created.json()["full_name"])
 
 
 def read(text: str) -> bool:
