@@ -46,8 +46,8 @@ impl Group {
 }
 
 impl Proposer {
-    /// Stops Raft's timer while this pacemaker leads a group without other members. It fires every 10 ms, only for
-    /// heartbeats and elections, and would be most of an idle agent's work. Never returns.
+    /// Stops Raft's timer while this pacemaker leads a group without other members. It fires every 50 ms, only for
+    /// heartbeats, and would be most of an idle agent's work. Never returns.
     pub(crate) async fn pause_ticks_while_alone(&self) {
         let mut changes = self.raft.server_metrics();
         loop {

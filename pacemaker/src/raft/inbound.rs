@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{ReadPolicy, Snapshot};
 use pacemaker_core::command::Command;
 use tokio::sync::mpsc;
 
 use crate::consensus::peer::{
-    Append, AppendResult, Ballot, PeerResponse, ResponseSender, SnapshotChunk, StoredVote, Transfer,
+    Append, Ballot, PeerResponse, ResponseSender, SnapshotChunk, StoredVote, Transfer,
 };
 use crate::raft::snapshot_files::Image;
 use crate::raft::types::{TypeConfig, Vote};
@@ -25,25 +26,24 @@ const SNAPSHOT_MAX_BYTES: u64 = 1024 * 1024 * 1024;
 impl Proposer {
     /// Handles an append that belongs to no stream.
     pub(crate) async fn append_single(&self, append: Append) -> PeerResponse {
-        let previous = append.previous;
         let request = match wire::append_request(append) {
             Ok(request) => request,
             Err(error) => return PeerResponse::Refused(error.to_string()),
         };
-        PeerResponse::Append(match self.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => AppendResult::Matched(previous),
-            Ok(AppendEntriesResponse::PartialSuccess(matched)) => {
-                AppendResult::Matched(matched.map(Into::into))
-            }
-            Ok(AppendEntriesResponse::Conflict) => AppendResult::Conflict(previous),
-            Ok(AppendEntriesResponse::HigherVote(vote)) => AppendResult::HigherVote((&vote).into()),
-            Err(error) => return PeerResponse::Unknown(error.to_string()),
-        })
+        match self.raft.append_entries(request).await {
+            Ok(result) => wire::append_answer(&result),
+            Err(error) => PeerResponse::Unknown(error.to_string()),
+        }
+    }
+
+    fn vote_request(&self, ballot: &Ballot) -> VoteRequest<TypeConfig> {
+        let own = self.raft.metrics().borrow_watched().vote;
+        wire::vote_request(ballot, own)
     }
 
     /// Answers a candidate that asks for a vote.
     pub(crate) async fn vote(&self, ballot: Ballot) -> PeerResponse {
-        match self.raft.vote(wire::vote_request(&ballot)).await {
+        match self.raft.vote(self.vote_request(&ballot)).await {
             Ok(response) => wire::count(&response),
             Err(error) => PeerResponse::Unknown(error.to_string()),
         }
@@ -51,7 +51,7 @@ impl Proposer {
 
     /// Answers a candidate that asks whether it would get a vote.
     pub(crate) async fn pre_vote(&self, ballot: Ballot) -> PeerResponse {
-        match self.raft.pre_vote(wire::vote_request(&ballot)).await {
+        match self.raft.pre_vote(self.vote_request(&ballot)).await {
             Ok(response) => wire::count(&response),
             Err(error) => PeerResponse::Unknown(error.to_string()),
         }

@@ -15,14 +15,14 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::consensus::peer::{CallError, Lane, Link, PeerResponse, Peers, Request, SnapshotChunk};
 use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
-use crate::raft::wire;
+use crate::raft::wire::{self, RaftAppendResult};
 
 /// The most appends in progress to one peer: enough to fill the line, few enough to limit memory.
 const PIPELINE_DEPTH: usize = 32;
@@ -193,14 +193,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<RaftAppendResult, RPCError<TypeConfig>> {
         let append = wire::append(0, &request)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let answer = self
             .call(&Request::Append(append), &option, RPCTypes::AppendEntries)
             .await?;
-        let result = wire::append_result(answer).map_err(|answer| unexpected(&answer))?;
-        Ok(result.into())
+        wire::append_result(answer).map_err(|answer| unexpected(&answer))
     }
 
     fn stream_append<'s, S>(
@@ -209,10 +208,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> futures_util::future::BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
+        Result<BoxStream<'s, Result<RaftAppendResult, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,

@@ -4,14 +4,16 @@ use std::io;
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 
 use crate::consensus::peer::{
     Append, AppendResult, Ballot, Blob, PeerResponse, Transfer, VoteResult,
 };
-use crate::raft::types::{self, TypeConfig};
+use crate::raft::types::{self, TypeConfig, Vote};
+
+/// The result of an append in openraft's form.
+pub(super) type RaftAppendResult = openraft::raft::AppendResult<TypeConfig>;
 
 pub(super) fn blob(bytes: Bytes) -> Blob {
     Blob(bytes)
@@ -50,25 +52,27 @@ pub(super) fn append_request(append: Append) -> io::Result<AppendEntriesRequest<
     })
 }
 
-pub(super) fn append_answer(result: &StreamAppendResult<TypeConfig>) -> PeerResponse {
+pub(super) fn append_answer(result: &RaftAppendResult) -> PeerResponse {
     PeerResponse::Append(match result {
         Ok(matched) => AppendResult::Matched(matched.map(Into::into)),
-        Err(StreamAppendError::Conflict(at)) => AppendResult::Conflict(Some((*at).into())),
-        Err(StreamAppendError::HigherVote(vote)) => AppendResult::HigherVote(vote.into()),
+        // Without a hint, the leader finds the last common entry by binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
+            AppendResult::Conflict(Some((*log_id).into()))
+        }
+        Err(AppendError::HigherVote(vote)) => AppendResult::HigherVote(vote.into()),
     })
 }
 
 /// Converts an answer back, or returns it if it is not one to an append.
-pub(super) fn append_result(
-    answer: PeerResponse,
-) -> Result<StreamAppendResult<TypeConfig>, PeerResponse> {
+pub(super) fn append_result(answer: PeerResponse) -> Result<RaftAppendResult, PeerResponse> {
     match answer {
         PeerResponse::Append(AppendResult::Matched(matched)) => Ok(Ok(matched.map(Into::into))),
-        PeerResponse::Append(AppendResult::Conflict(Some(at))) => {
-            Ok(Err(StreamAppendError::Conflict(at.into())))
-        }
+        PeerResponse::Append(AppendResult::Conflict(Some(at))) => Ok(Err(AppendError::Conflict {
+            log_id: at.into(),
+            hint: None,
+        })),
         PeerResponse::Append(AppendResult::HigherVote(vote)) => {
-            Ok(Err(StreamAppendError::HigherVote(vote.into())))
+            Ok(Err(AppendError::HigherVote(vote.into())))
         }
         answer => Err(answer),
     }
@@ -78,15 +82,20 @@ pub(super) fn ballot(request: &VoteRequest<TypeConfig>) -> Ballot {
     Ballot {
         vote: (&request.vote).into(),
         last: request.last_log_id.map(Into::into),
-        is_transfer: request.leadership_transfer,
+        is_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(super) fn vote_request(ballot: &Ballot) -> VoteRequest<TypeConfig> {
+/// Converts a ballot for a member whose present vote is `own`.
+///
+/// A ballot does not name the leader that asked for a transfer. But a term has only one leader, and its successor stands
+/// in the next term. So only a member that follows the leader of the term before gives up its lease.
+pub(super) fn vote_request(ballot: &Ballot, own: Vote) -> VoteRequest<TypeConfig> {
+    let follows_predecessor = own.committed && own.leader_id.term + 1 == ballot.vote.term;
     VoteRequest {
         vote: ballot.vote.into(),
         last_log_id: ballot.last.map(Into::into),
-        leadership_transfer: ballot.is_transfer,
+        leadership_transfer_from: (ballot.is_transfer && follows_predecessor).then_some(own),
     }
 }
 
@@ -125,4 +134,30 @@ pub(super) fn transfer_request(transfer: &Transfer) -> TransferLeaderRequest<Typ
         transfer.to,
         transfer.last.map(Into::into),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::peer::StoredVote;
+
+    #[test]
+    fn transfer_ends_only_the_lease_of_the_leader_of_the_term_before() {
+        let ballot = |is_transfer| Ballot {
+            vote: StoredVote {
+                term: 5,
+                node: 2,
+                committed: false,
+            },
+            last: None,
+            is_transfer,
+        };
+        let authority = |ballot, own| vote_request(&ballot, own).leadership_transfer_from;
+        let predecessor = Vote::new_committed(4, 1);
+
+        assert_eq!(authority(ballot(true), predecessor), Some(predecessor));
+        assert_eq!(authority(ballot(false), predecessor), None);
+        assert_eq!(authority(ballot(true), Vote::new_committed(5, 3)), None);
+        assert_eq!(authority(ballot(true), Vote::new(4, 3)), None);
+    }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use common::id::WorkspaceStub;
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::raft::linearizable_read::Linearizer;
 use pacemaker_core::command::{Command, CreateWorkspace, Outcome};
 
 use crate::raft::simulation::history::{History, OpOutcome, Operation};
@@ -208,13 +207,16 @@ async fn read(id: u64, network: Arc<Network>, running: Running) -> ReadResult {
             };
             let request = network
                 .call((id, leader), TIMEOUT, |running| async move {
-                    running.raft.get_read_log_id(ReadPolicy::ReadIndex).await
+                    running
+                        .raft
+                        .get_read_linearizer(ReadPolicy::ReadIndex)
+                        .await
                 })
                 .await;
-            let Ok(Ok((read_log_id, _))) = request else {
+            let Ok(Ok(linearizer)) = request else {
                 return ReadResult::Unknown;
             };
-            Linearizer::new(id, read_log_id, None)
+            linearizer
         }
         Err(_) => return ReadResult::Unknown,
     };

@@ -11,11 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::timeout;
@@ -25,6 +26,7 @@ use crate::raft::simulation::random::Random;
 use crate::raft::simulation::runtime::{advance, spawn};
 use crate::raft::simulation::witness::Checker;
 use crate::raft::types::{MemberNode, SnapshotBytes, TypeConfig};
+use crate::raft::wire::{self, RaftAppendResult};
 
 /// The number of the clients, which are close to every machine.
 pub(crate) const CLIENTS: u64 = 0;
@@ -282,7 +284,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<RaftAppendResult, RPCError<TypeConfig>> {
         let vote = request.vote;
         let last = request.entries.last().map(|entry| entry.log_id);
         let last = last.or(request.prev_log_id);
@@ -298,10 +300,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             .await;
         self.trace(format_args!("append {count} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
-        if answer == AppendEntriesResponse::Success {
+        if answer.is_ok() {
             self.network.checker.on_promised(self.link.1, vote, last);
         }
-        Ok(answer)
+        // The real network carries less than openraft answers.
+        Ok(wire::append_result(wire::append_answer(&answer)).expect("it answers an append"))
     }
 
     async fn vote(
@@ -310,12 +313,17 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let vote = request.vote;
-        let copy = request.clone();
-        self.duplicate(async move |running| drop(running.raft.vote(copy).await));
+        let ballot = wire::ballot(&request);
+        let ask = async move |running: Running| {
+            let own = running.raft.metrics().borrow_watched().vote;
+            running.raft.vote(wire::vote_request(&ballot, own)).await
+        };
+        let ask_again = ask.clone();
+        self.duplicate(async move |running| drop(ask_again(running).await));
         let answer = self
             .network
             .call(self.link, option.soft_ttl(), move |running| async move {
-                running.raft.vote(request).await
+                ask(running).await
             })
             .await;
         self.trace(format_args!("vote {vote} {answer:?}"));
