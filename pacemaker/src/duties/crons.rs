@@ -4,7 +4,7 @@
 //! state, wall clock ──► CronPlanner ──► DecideCrons ──► the log ──► apply ──► granted runs
 //!                                    (only in this term)                        │
 //!     the log ◄── ReportCronRuns ◄── what came of it ◄── attempt ◄──────────────┘
-//!                 (whoever leads)                        (until SEND_WITHIN, while it leads)
+//!                 (whoever leads)                        (while it has the permission)
 //! ```
 //! Every pacemaker runs this. While it leads, it asks the core what is due, records that in its own term, and makes an
 //! attempt for each run that the record grants. Attempts continue after the pacemaker has lost the leadership. If the
@@ -21,10 +21,11 @@ mod choice;
 mod command;
 mod exchange;
 mod in_flight;
+mod permission;
 mod redirect;
 mod reports;
 mod request;
-mod send_by;
+mod stopwatch;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::crons::attempt::{Attempt, Caller};
 use super::crons::choice::Balancer;
 use super::crons::in_flight::InFlight;
-use super::crons::send_by::SendBy;
+use super::crons::permission::Permission;
+use super::crons::stopwatch::Stopwatch;
 use crate::consensus::peer::Member;
 use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
@@ -65,6 +67,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 const DELAY: Duration = Duration::from_millis(20);
 /// A pacemaker that has been silent for this long will not report its runs.
 const GONE_AFTER: Duration = Duration::from_secs(30);
+/// How long a run waits until the request that it replaces is closed, which takes a moment.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a failed proposal, and before earlier runs are abandoned again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -247,7 +251,7 @@ impl CronLoop {
         wall: Timestamp,
         decisions: Vec<CronDecision>,
     ) -> Result<(), ()> {
-        let send_by = SendBy::begin(self.parts.wall, wall);
+        let recorded = Stopwatch::start(self.parts.wall, wall);
         let unfired = count_unfired(&decisions);
         let command = Command::DecideCrons(DecideCrons {
             runner: self.me,
@@ -257,9 +261,9 @@ impl CronLoop {
         match self.parts.proposer.propose_as_leader(term, command).await {
             Ok(Ok(Outcome::CronsDecided { grants })) => {
                 self.count(unfired);
-                self.close_ended(send_by).await;
+                self.close_ended().await;
                 for grant in grants.into_iter().flatten() {
-                    self.begin(grant, term, send_by);
+                    self.begin(grant, term, recorded);
                 }
                 Ok(())
             }
@@ -279,7 +283,7 @@ impl CronLoop {
     }
 
     /// Waits until the connections of replaced runs are closed: their successors start after that.
-    async fn close_ended(&mut self, send_by: SendBy) {
+    async fn close_ended(&mut self) {
         let closed = self.in_flight.drop_ended(&self.parts.replica, self.me);
         let closing = async {
             for one in closed {
@@ -287,16 +291,13 @@ impl CronLoop {
                 one.await.unwrap_or_default();
             }
         };
-        if tokio::time::timeout(send_by.remaining(), closing)
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(CLOSE_TIMEOUT, closing).await.is_err() {
             tracing::warn!("could not close the request of a replaced cron run in time");
         }
     }
 
     /// Starts an attempt that a record of this leader has granted.
-    fn begin(&mut self, grant: CronGrant, term: u64, send_by: SendBy) {
+    fn begin(&mut self, grant: CronGrant, term: u64, recorded: Stopwatch) {
         let me = self.me;
         let granted = self.parts.replica.read(|state| {
             let call = state.cron_call(grant, me)?;
@@ -317,12 +318,18 @@ impl CronLoop {
         );
         let is_first = !is_manual && call.attempt == 1;
         let due = is_first.then_some(call.scheduled);
-        let (proposer, wall) = (self.parts.proposer.clone(), self.parts.wall);
+        let permission = Permission {
+            proposer: self.parts.proposer.clone(),
+            replica: Arc::clone(&self.parts.replica),
+            grant,
+            term,
+            recorded,
+        };
+        let wall = self.parts.wall;
         let (metrics, unsent) = (self.parts.metrics.clone(), Arc::clone(&self.unsent));
-        let may_send = move || {
-            let status = proposer.status();
-            let may_send = status.is_leader && status.term == term && proposer.has_quorum();
-            if let Some(due) = due.filter(|_| may_send) {
+        let may_send = async move {
+            let may_send = permission.is_granted().await;
+            if may_send && let Some(due) = due {
                 let late = wall.real_duration(wall.now().since(due));
                 metrics.cron_lateness_seconds.observe(late.as_secs_f64());
             }
@@ -332,8 +339,8 @@ impl CronLoop {
         self.in_flight.begin(Attempt {
             call,
             targets,
-            send_by,
-            may_send: Box::new(may_send),
+            recorded,
+            may_send: Box::pin(may_send),
         });
     }
 

@@ -1,8 +1,7 @@
 //! One attempt of a run: it chooses an instance, sends the request, follows redirects on the same instance, and
 //! describes the result. Commands run [elsewhere](super::command).
 //!
-//! Nothing is sent once the pacemaker may have been deposed, or later than the record allows. This is checked after
-//! the connection is open, right before the first byte.
+//! Nothing is sent without [permission](super::permission), which is checked after the connection is open.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use std::{fmt, io};
 use common::application::{CronMethod, renewal};
 use common::id::{InstanceId, RunId};
 use common::time::Span;
+use futures_util::future::BoxFuture;
 use http::Method;
 use pacemaker_client::dialer::Stream;
 use pacemaker_core::crons::{CronCall, CronTarget};
@@ -22,16 +22,18 @@ use super::choice::{Balancer, CallGuard};
 use super::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
 use super::redirect::{self, NextRequest, PreviousRequest};
 use super::request::{self, Origin};
-use super::send_by::SendBy;
+use super::stopwatch::Stopwatch;
 use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::nodes::one_off::OneOffs;
 use crate::storage::blobs::{CronLogs, LogWriter};
 use crate::wall_clock::WallClock;
 
-/// How long one instance may take to accept a connection. A running node needs milliseconds, and there is still time
-/// to try another instance.
+/// How long an instance or a node may take to accept a connection if there is another to try. It normally needs
+/// milliseconds.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
+/// How long the last one may take, because its machine may only be busy.
+pub(super) const LAST_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The result of an attempt that was too late, or belonged to another pacemaker, before its first byte.
 pub(super) const NOT_SENT: &str =
     "not sent: the pacemaker was stopped or deposed after it had recorded the run";
@@ -53,10 +55,10 @@ pub(super) struct Caller {
 pub(super) struct Attempt {
     pub(super) call: CronCall,
     pub(super) targets: Vec<CronTarget>,
-    /// The latest time for sending it.
-    pub(super) send_by: SendBy,
-    /// Called right before the first byte is sent. Returns false if this pacemaker may have been deposed.
-    pub(super) may_send: Box<dyn FnOnce() -> bool + Send>,
+    /// The time since its record.
+    pub(super) recorded: Stopwatch,
+    /// Awaited right before the first byte is sent, and only once.
+    pub(super) may_send: BoxFuture<'static, bool>,
 }
 
 impl fmt::Debug for Attempt {
@@ -143,8 +145,11 @@ impl Caller {
             status: None,
             log: self.logs.begin(run).await,
         };
-        let limit = self.wall.real_duration(timeout);
+        let limit = attempt.recorded.time_left(timeout);
         let performing = async {
+            if limit.is_zero() {
+                return (CronResult::Lost, NOT_SENT.to_owned());
+            }
             match attempt.call.command.clone() {
                 Some(command) => self.run_command(&command, attempt, &mut seen).await,
                 None => self.perform(attempt, &mut seen).await,
@@ -190,10 +195,10 @@ impl Caller {
         let Attempt {
             call,
             targets,
-            mut send_by,
             may_send,
+            ..
         } = attempt;
-        let connecting = self.connect(call.run, &targets, &mut send_by, seen);
+        let connecting = self.connect(call.run, &targets, seen);
         let (target, _guard, stream) = match connecting.await {
             Ok(connected) => connected,
             Err(verdict) => return verdict,
@@ -215,12 +220,12 @@ impl Caller {
             let stream = match first.take() {
                 Some((stream, may_send)) => {
                     self.crash.at(CrashPoint::BeforeCronRequest);
-                    if send_by.is_past() || !may_send() {
+                    if !may_send.await {
                         return (CronResult::Lost, NOT_SENT.to_owned());
                     }
                     stream
                 }
-                None => match self.dial(target.address, CONNECT_TIMEOUT).await {
+                None => match self.dial(target.address, LAST_CONNECT_TIMEOUT).await {
                     Ok(stream) => stream,
                     Err(error) => {
                         let message =
@@ -284,28 +289,20 @@ impl Caller {
         &self,
         run: RunId,
         targets: &[CronTarget],
-        send_by: &mut SendBy,
         seen: &mut AttemptProgress,
     ) -> Result<(CronTarget, CallGuard, Stream), Verdict> {
         let mut tried = Vec::new();
         let mut refusals = String::new();
         while let Some((target, guard)) = self.balancer.pick(run, targets, &tried) {
-            if !send_by.is_past() && self.wake(target).await.is_some() {
-                // The attempt's timeout includes the start, and `may_send` still notices another leader.
-                *send_by = SendBy::begin(self.wall, self.wall.now());
-            }
-            let remaining = send_by.remaining();
-            if remaining.is_zero() {
-                break;
-            }
+            self.wake(target).await;
             seen.instance = Some(target.instance);
-            match self
-                .dial(target.address, remaining.min(CONNECT_TIMEOUT))
-                .await
-            {
+            let limit = if tried.len() + 1 < targets.len() {
+                CONNECT_TIMEOUT
+            } else {
+                LAST_CONNECT_TIMEOUT
+            };
+            match self.dial(target.address, limit).await {
                 Ok(stream) => return Ok((target, guard, stream)),
-                // There was less time than an instance is allowed.
-                Err(_) if remaining < CONNECT_TIMEOUT && send_by.is_past() => break,
                 Err(error) => {
                     let line = describe(target.instance, target.address, &error);
                     seen.log.line(line.as_bytes()).await;
@@ -315,10 +312,6 @@ impl Caller {
                     tried.push(target.instance);
                 }
             }
-        }
-        if tried.is_empty() && send_by.is_past() {
-            seen.instance = None;
-            return Err((CronResult::Lost, NOT_SENT.to_owned()));
         }
         let message = match tried.len() {
             0 => "no instance is running".to_owned(),

@@ -1,11 +1,11 @@
 //! One attempt of a cron that runs a command: a node's heart runs it in a separate instance, and its output goes to
 //! the run's log.
 //!
-//! As with requests, nothing starts once the pacemaker may have been deposed, or later than the record allows. The
-//! heart waits for the first frame, and this is checked right before that is sent.
+//! As with requests, nothing starts without [permission](super::permission). The heart waits for the first frame, and
+//! the permission is checked right before that is sent.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use common::api::runs::{HeartRun, RunEnd};
@@ -13,36 +13,34 @@ use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
 use common::id::NodeId;
 use common::launch;
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::crons::CronCall;
 use pacemaker_core::records::crons::CronResult;
-use parking_lot::Mutex;
 use reqwest::{Body, Response};
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, NOT_SENT, Verdict};
-use super::send_by::SendBy;
+use super::attempt::{
+    Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict,
+};
 use crate::crash_point::CrashPoint;
 use crate::nodes::one_off::{OneOffError, start_frame};
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 
-/// Decides whether a command may start. This is decided once, and only when a heart is waiting for it.
-struct StartPermission {
-    send_by: SendBy,
-    may_send: Mutex<Option<Box<dyn FnOnce() -> bool + Send>>>,
-    granted: OnceLock<bool>,
+/// The start of a command, on whichever node accepts it first.
+struct CommandStart {
+    may_send: BoxFuture<'static, bool>,
+    /// True once a node has the first frame, so that no other may get it.
+    is_sent: bool,
+    /// Ends the command's input, and so the command.
+    finished: CancellationToken,
 }
 
-common::debug_fields!(StartPermission, granted);
-
-impl StartPermission {
-    fn acquire(&self) -> bool {
-        *self.granted.get_or_init(|| {
-            let mut check = self.may_send.lock();
-            let check = check.take();
-            !self.send_by.is_past() && check.is_some_and(|may_send| may_send())
-        })
-    }
+/// Why a command did not start on a node.
+enum StartFailure {
+    NoPermission,
+    Node(OneOffError),
 }
 
 impl Caller {
@@ -57,30 +55,22 @@ impl Caller {
             Ok(text) => text,
             Err(error) => return (CronResult::Failed, error.to_string()),
         };
-        let Attempt {
-            call,
-            send_by,
+        let Attempt { call, may_send, .. } = attempt;
+        let mut start = CommandStart {
             may_send,
-            ..
-        } = attempt;
-        let permission = Arc::new(StartPermission {
-            send_by,
-            may_send: Mutex::new(Some(may_send)),
-            granted: OnceLock::new(),
-        });
-        // The command ends with its input, which ends when this is dropped.
-        let finished = CancellationToken::new();
-        let _finish_guard = finished.clone().drop_guard();
+            is_sent: false,
+            finished: CancellationToken::new(),
+        };
+        let _finish_guard = start.finished.clone().drop_guard();
+        let instance_type = Some(&call.cron.instance_type);
+        let choose = |tried: &[NodeId]| {
+            self.one_offs
+                .prepare(call.application, instance_type, tried)
+        };
         let mut tried = Vec::new();
         let mut refusal = None;
         loop {
-            if send_by.is_past() {
-                return (CronResult::Lost, NOT_SENT.to_owned());
-            }
-            let chosen =
-                self.one_offs
-                    .prepare(call.application, Some(&call.cron.instance_type), &tried);
-            let (node, assigned) = match chosen {
+            let (node, assigned) = match choose(&tried) {
                 Ok(chosen) => chosen,
                 Err(error) => {
                     let text = refusal.unwrap_or_else(|| error.to_string());
@@ -96,54 +86,77 @@ impl Caller {
                 job: None,
                 is_delegated: false,
             };
-            let started = self.begin(node, &run, &permission, &finished).await;
-            match (started, permission.granted.get()) {
-                (Ok(answer), _) => {
+            tried.push(node);
+            let limit = if choose(&tried).is_ok() {
+                CONNECT_TIMEOUT
+            } else {
+                LAST_CONNECT_TIMEOUT
+            };
+            match self.begin(node, &run, limit, &mut start).await {
+                Ok(answer) => {
                     let line = format!("> {command}\n");
                     seen.log.line(line.as_bytes()).await;
                     let verdict = follow(answer, &mut seen.log).await;
                     self.crash.at(CrashPoint::AfterCronAnswer);
                     return verdict;
                 }
-                (Err(_), Some(false)) => return (CronResult::Lost, NOT_SENT.to_owned()),
-                (Err(error), Some(true)) => return (CronResult::Failed, error.to_string()),
+                Err(StartFailure::NoPermission) => return (CronResult::Lost, NOT_SENT.to_owned()),
+                Err(StartFailure::Node(error)) if start.is_sent => {
+                    return (CronResult::Failed, error.to_string());
+                }
                 // Nothing was sent, so another node can run it.
-                (Err(error), None) => {
+                Err(StartFailure::Node(error)) => {
                     let text = error.to_string();
                     seen.log.line(text.as_bytes()).await;
                     refusal.get_or_insert(text);
-                    tried.push(node);
                 }
             }
         }
     }
 
+    /// Sends the first frame once the node is ready for it, which may take until `limit`.
     async fn begin(
         &self,
         node: NodeId,
         run: &HeartRun,
-        permission: &Arc<StartPermission>,
-        finished: &CancellationToken,
-    ) -> Result<Response, OneOffError> {
-        let crash = self.crash;
-        let permission = Arc::clone(permission);
-        let shared = Arc::clone(&permission);
-        let first = [start_frame(run)?, frame(FrameKind::InputEnd, &[])].concat();
-        let first = stream::once(async move {
-            crash.at(CrashPoint::BeforeCronRequest);
-            match permission.acquire() {
-                true => Ok(Bytes::from(first)),
-                false => Err(io::Error::other(NOT_SENT)),
-            }
+        limit: Duration,
+        start: &mut CommandStart,
+    ) -> Result<Response, StartFailure> {
+        let first = [
+            start_frame(run).map_err(StartFailure::Node)?,
+            frame(FrameKind::InputEnd, &[]),
+        ]
+        .concat();
+        let (report_ready, ready) = oneshot::channel();
+        let (release, released) = oneshot::channel();
+        let held_back = stream::once(async move {
+            report_ready.send(()).ok();
+            released.await.map_err(io::Error::other)
         });
-        let input = first.chain(until(finished.clone()));
-        let starting = self.one_offs.start(node, Body::wrap_stream(input));
-        tokio::pin!(starting);
-        match tokio::time::timeout(CONNECT_TIMEOUT, &mut starting).await {
-            Ok(started) => started,
-            Err(_) if shared.granted.get().is_some() => starting.await,
-            Err(_) => Err(self.one_offs.no_response(node)),
-        }
+        let input = Body::wrap_stream(held_back.chain(until(start.finished.clone())));
+        let request = async {
+            self.one_offs
+                .start(node, input)
+                .await
+                .map_err(StartFailure::Node)
+        };
+        let gate = async {
+            match tokio::time::timeout(limit, ready).await {
+                Ok(Ok(())) => {}
+                // The request has ended, and reports why.
+                Ok(Err(_)) => return Ok(()),
+                Err(_) => return Err(StartFailure::Node(self.one_offs.no_response(node))),
+            }
+            self.crash.at(CrashPoint::BeforeCronRequest);
+            if !start.may_send.as_mut().await {
+                return Err(StartFailure::NoPermission);
+            }
+            start.is_sent = true;
+            // This fails only if the request has ended.
+            release.send(Bytes::from(first)).ok();
+            Ok(())
+        };
+        tokio::try_join!(request, gate).map(|(answer, ())| answer)
     }
 }
 

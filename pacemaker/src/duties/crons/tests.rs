@@ -87,8 +87,8 @@ fn attempt(decided: Timestamp, target: SocketAddr) -> Attempt {
             node: NodeId(2),
             address: target,
         }],
-        send_by: SendBy::begin(WallClock::system(), decided),
-        may_send: Box::new(|| true),
+        recorded: Stopwatch::start(WallClock::system(), decided),
+        may_send: Box::pin(async { true }),
     }
 }
 

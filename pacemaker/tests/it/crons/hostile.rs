@@ -129,6 +129,21 @@ async fn endless_body_uses_little_memory_and_time() {
 }
 
 #[tokio::test]
+async fn run_that_cannot_be_sent_for_seconds_is_sent_late_and_once() {
+    let cron = format!("{{runspec: \"{NEVER}\", uri: /ok, name: cron}}");
+    let world = World::with(1, &cron).await;
+    world
+        .receiver
+        .be_busy_for(Duration::from_millis(2_500))
+        .await;
+
+    let run = world.run("cron").await;
+
+    assert_eq!(run.state, Succeeded, "{run:?}");
+    assert_eq!(world.receiver.calls().len(), 1);
+}
+
+#[tokio::test]
 async fn call_fails_over_when_an_instance_refuses_it() {
     let world = world(2, &["/ok"]).await;
     let first = check(&world, "/ok", Succeeded, "200")

@@ -59,6 +59,8 @@ struct Inner {
     gate: watch::Sender<bool>,
     /// Calls of `/gate` whose connection was closed before.
     dropped: watch::Sender<u32>,
+    /// No connection is accepted while this is true.
+    is_busy: watch::Sender<bool>,
     runtime: tokio::runtime::Handle,
 }
 
@@ -69,6 +71,7 @@ impl Receiver {
             instances: Mutex::default(),
             gate: watch::Sender::new(false),
             dropped: watch::Sender::new(0),
+            is_busy: watch::Sender::new(false),
             runtime: tokio::runtime::Handle::current(),
         }))
     }
@@ -82,15 +85,43 @@ impl Receiver {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
         let port = listener.local_addr().unwrap().port();
-        let receiver = self.clone();
+        let (receiver, mut is_busy) = (self.clone(), self.0.is_busy.subscribe());
         let task = self.0.runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).unwrap();
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(receiver.clone().serve(instance, stream));
+                is_busy.wait_for(|is_busy| !is_busy).await.unwrap();
             }
         });
         instances.insert(instance, (port, task));
         port
+    }
+
+    /// Fills the queues of all instances, so that further connections hang. They get through after `time`.
+    pub(crate) async fn be_busy_for(&self, time: Duration) {
+        self.0.is_busy.send_replace(true);
+        let ports: Vec<u16> = self
+            .0
+            .instances
+            .lock()
+            .unwrap()
+            .values()
+            .map(|(port, _)| *port)
+            .collect();
+        let mut queued = Vec::new();
+        for port in ports {
+            let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, port));
+            while let Ok(stream) = tokio::time::timeout(Duration::from_millis(500), connect()).await
+            {
+                queued.push(stream.unwrap());
+            }
+        }
+        let receiver = self.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep_until(tokio::time::Instant::now() + time).await;
+            drop(queued);
+            receiver.0.is_busy.send_replace(false);
+        });
     }
 
     /// Refuses connections to an instance from now on.
