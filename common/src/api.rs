@@ -103,6 +103,8 @@ pub const DRAINING: &str = "pm-draining";
 pub const RELEASE: &str = "pm-release";
 /// The longest time that a watch or a long poll blocks, in seconds.
 pub const WATCH_SECONDS: u64 = 30;
+/// How many seconds a pacemaker works on a request that does not wait on purpose. Only a very busy machine needs them.
+pub const ANSWER_SECONDS: u64 = 60;
 /// The largest JSON body of a request, in bytes. A manifest has at most
 /// [`MANIFEST_MAX_BYTES`](crate::manifest::MANIFEST_MAX_BYTES).
 pub const BODY_MAX_BYTES: usize = 2 * 1024 * 1024;

@@ -35,8 +35,10 @@ pub(crate) fn cause_of(error: &(dyn Error + 'static)) -> String {
 
 fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
     if let Some(error) = cause.downcast_ref::<hyper::Error>() {
-        let is_other_protocol = error.is_parse() || error.is_incomplete_message();
-        return is_other_protocol.then(|| {
+        if error.is_incomplete_message() {
+            return Some("the server closed the connection before it answered".to_owned());
+        }
+        return error.is_parse().then(|| {
             "the server does not speak plain HTTP: the URL of a cluster begins with https://"
                 .to_owned()
         });
@@ -120,6 +122,21 @@ mod tests {
         );
         assert!(server.join().unwrap() > 0);
         assert_eq!(request_error(url).await, "nothing listens on that port");
+    }
+
+    #[tokio::test]
+    async fn broken_connection_is_not_blamed_on_https() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for stream in listener.incoming() {
+                assert!(stream.unwrap().read(&mut [0; 1024]).unwrap() > 0);
+            }
+        });
+
+        let cause = request_error(url).await;
+
+        assert_eq!(cause, "the server closed the connection before it answered");
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! The errors of requests to a cluster.
 
+use std::error::Error as _;
+use std::io;
+
 use common::api::Problem;
 
 /// A failed request.
@@ -49,7 +52,7 @@ pub enum Error {
         path: std::path::PathBuf,
         /// The cause.
         #[source]
-        source: std::io::Error,
+        source: io::Error,
     },
     /// An upload was interrupted too often.
     #[error(
@@ -90,6 +93,28 @@ impl Error {
     #[must_use]
     pub fn status(&self) -> Option<u16> {
         self.problem().map(|problem| problem.status)
+    }
+
+    /// True if a connection was not ready in time, or broke before the answer, as happens on a busy machine.
+    pub(crate) fn is_interruption(&self) -> bool {
+        let Self::Unreachable { source, .. } = self else {
+            return false;
+        };
+        if source.is_connect() {
+            return source.is_timeout();
+        }
+        let mut causes = std::iter::successors(source.source(), |&cause| cause.source());
+        causes.any(|cause| {
+            let is_closed = cause
+                .downcast_ref()
+                .is_some_and(hyper::Error::is_incomplete_message);
+            let kind = cause.downcast_ref().map(io::Error::kind);
+            is_closed
+                || matches!(
+                    kind,
+                    Some(io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
+                )
+        })
     }
 
     /// True if no pacemaker answered, so that a retry may help.

@@ -9,7 +9,7 @@ mod route;
 
 use std::time::Duration;
 
-use common::api::{Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
+use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
 use host::Backoff;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
@@ -25,8 +25,10 @@ use crate::transport::http::Http;
 pub(crate) use crate::transport::http::{anonymous_pool, node_pool, plain_pool};
 use crate::transport::route::{Candidate, Route};
 
-/// How long an answer may take, in addition to the time for which a watch waits.
+/// How long an answer may take if the request can go to another pacemaker, or if its caller repeats it.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long it may take otherwise: a busy pacemaker gives up first, and says why.
+const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(ANSWER_SECONDS + 5);
 /// How long a watch may take in total.
 pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 10);
 /// How long a report may take if there are other pacemakers: three of them fit into a node's TTL (3 s), so that a
@@ -59,7 +61,7 @@ type BuildRequest<'a> = &'a (dyn Fn(RequestBuilder) -> RequestBuilder + Sync);
 pub(crate) enum RetryPolicy {
     /// Try each pacemaker once, because the caller retries.
     OneRound,
-    /// Repeat the rounds for up to [`SETTLING_TIMEOUT`] while a pacemaker is busy.
+    /// Repeat the rounds for up to [`SETTLING_TIMEOUT`] while a pacemaker is busy, and limit the time of each answer.
     UntilSettled,
 }
 
@@ -167,7 +169,7 @@ impl Transport {
             let is_settling = match &result {
                 Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
                 // A single pacemaker that is unreachable may stay so; of several, another one will become leader.
-                Err(_) => self.route.has_several(),
+                Err(error) => self.route.has_several() || error.is_interruption(),
             };
             let next = Instant::now() + backoff.next_wait();
             let is_exhausted = policy == RetryPolicy::OneRound || next > until;
@@ -191,9 +193,19 @@ impl Transport {
         let mut full = None;
         let mut unknown = None;
         let mut failed = None;
-        for candidate in self.route.candidates() {
+        let mut candidates = self.route.candidates().into_iter().peekable();
+        while let Some(candidate) = candidates.next() {
+            let timeout = if candidates.peek().is_some() {
+                ANSWER_TIMEOUT
+            } else {
+                LAST_ANSWER_TIMEOUT
+            };
+            let build = |request: RequestBuilder| match policy {
+                RetryPolicy::OneRound => build(request),
+                RetryPolicy::UntilSettled => build(request.timeout(timeout)),
+            };
             match self
-                .send_to(&http, &candidate, action, method, path, build)
+                .send_to(&http, &candidate, action, method, path, &build)
                 .await
             {
                 Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE => {
@@ -260,7 +272,7 @@ impl Transport {
         let policy = RetryPolicy::UntilSettled;
         let response = self
             .send(action, Method::GET, path, policy, |request| {
-                request.query(query).timeout(ANSWER_TIMEOUT)
+                request.query(query)
             })
             .await?;
         read_json(action, accept(action, response).await?).await
@@ -317,8 +329,10 @@ impl Transport {
         let policy = RetryPolicy::UntilSettled;
         let response = self
             .send(action, method, path, policy, |request| {
-                let timeout = endpoint.timeout.unwrap_or(ANSWER_TIMEOUT);
-                let request = request.json(body).timeout(timeout);
+                let mut request = request.json(body);
+                if let Some(timeout) = endpoint.timeout {
+                    request = request.timeout(timeout);
+                }
                 match key {
                     Some(key) => request.header(IDEMPOTENCY_KEY, key),
                     None => request,

@@ -6,6 +6,7 @@
 
 mod attempts;
 mod caller;
+mod deadline;
 mod guesses;
 mod resource;
 mod revocation;
@@ -13,7 +14,6 @@ mod user;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
@@ -23,8 +23,8 @@ use base64::engine::general_purpose::STANDARD;
 use common::api::{Access, git};
 use common::node::Role;
 use common::rights::UserRole;
+use http::HeaderValue;
 use http::header::AUTHORIZATION;
-use http::{HeaderValue, StatusCode};
 use pacemaker_client::tls::{PeerIdentity, wall_clock};
 use pacemaker_core::command::{Command, RecordTokenUse};
 use pacemaker_core::records::cluster::TokenRole;
@@ -40,9 +40,6 @@ pub(crate) use self::caller::{Caller, removed};
 pub(crate) use self::guesses::LoginThrottle;
 use self::resource::Resource;
 pub(crate) use self::user::{TokenUses, User};
-
-/// How long a request may take if its endpoint does not wait on purpose.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Guards one endpoint.
 #[derive(Clone, Debug)]
@@ -112,9 +109,9 @@ impl Gate {
         handler: impl Future<Output = Response>,
     ) -> Response {
         match (self.waits, caller) {
-            (false, _) => tokio::time::timeout(ANSWER_TIMEOUT, handler)
+            (false, _) => deadline::limit(handler, || self.api.proposer.has_leader())
                 .await
-                .unwrap_or_else(|_| timed_out().into_response()),
+                .unwrap_or_else(Failure::into_response),
             (true, Caller::Nobody | Caller::AnyNode) => handler.await,
             (true, Caller::Node(_) | Caller::User(_)) => {
                 revocation::until_revoked(&self.api.replica, caller, handler).await
@@ -360,15 +357,6 @@ impl RequestParts {
             path: request.uri().path().to_owned(),
         }
     }
-}
-
-fn timed_out() -> Failure {
-    Failure::new(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "timeout",
-        "The request took too long.",
-        "The cluster is busy, or its disk is slow. Try again in a moment. If this was a change, it may have been made.",
-    )
 }
 
 /// A fixed set, so that clients cannot make the metrics grow.

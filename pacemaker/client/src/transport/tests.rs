@@ -11,6 +11,8 @@ use super::*;
 
 const REPORT: Endpoint<(), NoQuery, Json<u32>, ()> = Endpoint::post("/", "report", "");
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
+/// Closes the connection instead of answering.
+const CLOSE: &str = "close";
 const DONE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n7";
 
 /// A pacemaker that sends these answers and repeats the last one. An empty one is never sent.
@@ -67,7 +69,7 @@ async fn answer(
         if answers[index].is_empty() {
             std::future::pending::<()>().await;
         }
-        if stream.write_all(answers[index].as_bytes()).await.is_err() {
+        if answers[index] == CLOSE || stream.write_all(answers[index].as_bytes()).await.is_err() {
             return;
         }
     }
@@ -110,6 +112,16 @@ async fn busy_pacemakers_are_retried_except_for_reports() {
     let single = transport_to(&[&one.url]);
     let refused = single.report(&REPORT, &1).await.unwrap_err();
     assert_eq!((refused.status(), one.requests()), (Some(503), 4));
+}
+
+#[tokio::test]
+async fn request_is_repeated_if_the_only_pacemaker_drops_its_connection() {
+    let server = ScriptedServer::start(&[CLOSE, DONE]).await;
+    let transport = transport_to(&[&server.url]);
+
+    let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
+
+    assert_eq!((answer, server.requests()), (7, 2));
 }
 
 #[tokio::test]
