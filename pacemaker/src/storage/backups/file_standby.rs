@@ -1,5 +1,7 @@
 //! The duties for standbys of files: copying the changes in rounds, and rescuing the files of a former primary.
 
+mod freeze_budget;
+
 use std::future::Ready;
 use std::io;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use pacemaker_core::records::replication::NodeCopy;
 use pacemaker_core::services::FileStandbyStep;
 use tokio::time::Instant;
 
+use self::freeze_budget::FreezeBudget;
 use super::BackupRunner;
 use super::file_stream::{FileStream, StreamFailure};
 use super::waiting::with_permit;
@@ -20,8 +23,6 @@ use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 
 /// The time from the start of a round to that of the next. Two may fail before the copy is a minute old.
 const INTERVAL: Duration = Duration::from_secs(15);
-/// A round is followed by this many times its freeze, so that an application loses at most 5% of its time.
-const REST_FACTOR: u32 = 20;
 /// The rounds that fail because of a standby's node before another node is tried. A reboot takes less.
 const FAILURES_MAX: u32 = 8;
 /// The time between two attempts to rescue files, which are safe where they are.
@@ -38,6 +39,7 @@ pub(crate) struct FileStandbys(pub(crate) BackupRunner);
 pub(crate) struct Rounds {
     application: ApplicationId,
     failures: u32,
+    freezes: FreezeBudget,
 }
 
 impl Duty for FileStandbys {
@@ -57,6 +59,7 @@ impl Duty for FileStandbys {
                     Rounds {
                         application: one.id,
                         failures: 0,
+                        freezes: FreezeBudget::default(),
                     },
                 )
             })
@@ -91,7 +94,8 @@ impl Duty for FileStandbys {
                     }))
                     .await;
             }
-            tokio::time::sleep_until(started + INTERVAL.max(frozen * REST_FACTOR)).await;
+            let rest = rounds.freezes.spend(frozen, INTERVAL);
+            tokio::time::sleep_until(started + rest).await;
         };
         tokio::select! {
             biased;
