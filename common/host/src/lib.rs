@@ -6,6 +6,7 @@ pub mod bugs;
 mod disk;
 mod error;
 mod file;
+mod interval;
 mod listeners;
 mod mount;
 pub mod port;
@@ -22,6 +23,7 @@ pub use error::error_chain;
 pub use file::{
     create_private, create_private_directory, set_owner, sync_directory, write_private,
 };
+pub use interval::{INTERVALS_VARIABLE, Interval};
 pub use listeners::listeners_of;
 pub use mount::check_mounted;
 pub use random::random_below;

@@ -33,6 +33,8 @@ pub struct DevOptions {
     pub trusted: Option<PathBuf>,
     /// The number of seconds by which the cluster's clock is ahead.
     pub seconds_ahead: i64,
+    /// The value of [`host::INTERVALS_VARIABLE`].
+    pub intervals: &'static str,
     /// More arguments of `pm dev`.
     pub arguments: Vec<String>,
 }
@@ -84,6 +86,7 @@ impl DevOptions {
         if let Some(file) = &self.trusted {
             command.env("SSL_CERT_FILE", file);
         }
+        command.env(host::INTERVALS_VARIABLE, self.intervals);
         Ok(command)
     }
 }

@@ -136,7 +136,11 @@ async fn try_password(target: Target<'_>, from: u8, password: &str) -> Result<Re
 
 #[tokio::test]
 async fn clients_are_identified_by_address_and_cannot_spoof_it() -> Result<()> {
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_with(DevOptions {
+        intervals: "login_delay=60000",
+        ..DevOptions::default()
+    })
+    .await?;
     let invite = [
         "user", "invite", "ada", "--role", "viewer", "--format", "json",
     ];

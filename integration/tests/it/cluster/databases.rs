@@ -1,7 +1,7 @@
 //! Databases that the cluster runs, on machines that lose their power.
 
 use anyhow::{Context as _, Result};
-use integration::{NamespaceCluster, eventually, lasts};
+use integration::{NamespaceCluster, eventually};
 use testing::{need, require};
 
 use super::THREE;
@@ -150,8 +150,6 @@ async fn soak_database_of_a_lost_machine_is_recovered_to_an_archived_time() -> R
     };
     eventually("the archive has begun", archived).await?;
     let snapshot = Snapshot::between_writes(&url).await?;
-    // The next round is due in a minute, which is as long as `eventually` waits.
-    lasts(std::time::Duration::from_secs(30)).await;
     eventually("the time is archived", || async {
         (archived().await? >= snapshot.time.0).then_some(())
     })

@@ -26,6 +26,8 @@ const FREE_ATTEMPTS: u32 = 5;
 const FREE_PER_ADDRESS: u32 = 50;
 /// Wrong attempts for a user from all addresses, after which each address has only one free attempt.
 const ATTACK_THRESHOLD: u32 = 100;
+/// The first wait.
+const WAIT_MIN: host::Interval = host::Interval::new("login_delay", Duration::from_secs(1));
 /// The longest wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The longest wait after wrong codes. A guess has a chance of three in a million.
@@ -222,7 +224,7 @@ fn wait_after(failures: u32, free: u32, max_delay: Duration) -> Duration {
     let Some(excess) = failures.checked_sub(free) else {
         return Duration::ZERO;
     };
-    host::Backoff::new(Duration::from_secs(1), max_delay).wait_after(excess.saturating_add(1))
+    host::Backoff::new(WAIT_MIN.get(), max_delay).wait_after(excess.saturating_add(1))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
 /// The time between two rounds: what is lost at most with the database's machine.
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
 /// The time between two looks at the state while a server cannot be archived.
 const WAIT_INTERVAL: Duration = Duration::from_secs(2);
 /// Rounds that fail before that is reported: servers and buckets may be unavailable for a moment.
@@ -124,7 +124,7 @@ impl Archiver {
             let command = archive_command(&key, ArchiveEvent::Status(failure));
             self.runner.note(command).await;
         }
-        AttemptOutcome::RetryAfter(INTERVAL.saturating_sub(started.elapsed()))
+        AttemptOutcome::RetryAfter(INTERVAL.get().saturating_sub(started.elapsed()))
     }
 
     async fn release(&self, task: &mut ArchivedService) -> io::Result<()> {
@@ -154,7 +154,10 @@ impl Archiver {
         } else if failed.is_none_or(|(_, next)| *next <= Instant::now())
             && let Ok(_permit) = self.bases.try_acquire()
         {
-            let delay = INTERVAL.saturating_mul(task.failures).min(BASE_DELAY_MAX);
+            let delay = INTERVAL
+                .get()
+                .saturating_mul(task.failures)
+                .min(BASE_DELAY_MAX);
             let failure = self.begin_chain(key, &reader).await.err();
             task.base_failure = failure.map(|error| (error.to_string(), Instant::now() + delay));
         }
