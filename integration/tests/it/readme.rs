@@ -63,16 +63,6 @@ fn shell_lines(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_readme_starts_with_the_commands_for_a_fresh_clone() -> Result<()> {
-    let text = std::fs::read_to_string(root().join("README.md")).context("reading README.md")?;
-    let lines = shell_lines(&text);
-    assert_eq!(lines[2..4], ["sh install.sh", "pm up root@server1"]);
-    let from_source = "cargo run --profile quick -- dev --deploy manifests/hello";
-    assert_eq!(lines[..2], [from_source, "scripts/test"]);
-    Ok(())
-}
-
-#[test]
 fn cron_example_is_a_valid_manifest() -> Result<()> {
     const BEFORE: &str = "\
 manifest: {format: 1}

@@ -15,8 +15,7 @@ const SEED: &str = "PAASMAKER_SIMULATION_SEED";
 const TRACE: &str = "PAASMAKER_SIMULATION_TRACE";
 
 /// The test that plays the selected story.
-const RUNNER_TEST: &str =
-    "raft::simulation::tests::scenario_selected_by_environment_variables_passes";
+const RUNNER_TEST: &str = "raft::simulation::tests::single_seed_passes";
 /// The beginning of the line with the result of a run.
 const SUMMARY: &str = "story ";
 
@@ -109,11 +108,11 @@ fn same_seed_gives_the_same_trace() {
     }
 }
 
+/// The other tests run this one for each of their seeds. On its own, it plays a seed that they leave out.
 #[test]
-fn scenario_selected_by_environment_variables_passes() {
-    let (Ok(story), Ok(seed)) = (std::env::var(STORY), std::env::var(SEED)) else {
-        return;
-    };
+fn single_seed_passes() {
+    let story = std::env::var(STORY).unwrap_or_else(|_| Scenario::KillLeader.name());
+    let seed = std::env::var(SEED).unwrap_or_else(|_| "0".to_owned());
     let known = Scenario::ALL
         .into_iter()
         .find(|known| known.name() == story);
@@ -140,9 +139,7 @@ fn run(story: Scenario, seed: u64, is_verbose: bool) -> Verdict {
 
 #[cfg(not(tokio_unstable))]
 fn run(_: Scenario, _: u64, _: bool) -> Verdict {
-    panic!(
-        "build with RUSTFLAGS=\"--cfg tokio_unstable\": without it, a seed does not determine the run"
-    )
+    need::TOKIO_UNSTABLE.skip()
 }
 
 fn run_seeds(story: Scenario, weight: u16) {

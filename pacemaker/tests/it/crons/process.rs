@@ -66,7 +66,7 @@ impl Processes {
         let child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
-                "crons::process::pacemaker_process",
+                "crons::process::leader_that_is_told_to_stop_exits_with_success_and_is_replaced",
                 "--nocapture",
             ])
             .env(ARGUMENTS, arguments)
@@ -85,14 +85,15 @@ impl Processes {
     }
 
     /// Waits until a member has killed itself, or has stopped.
-    pub(crate) async fn wait_for_exit(&mut self, member: u64) {
+    pub(crate) async fn wait_for_exit(&mut self, member: u64) -> std::process::ExitStatus {
         let child = self.running.get_mut(&member).unwrap();
         let ended = std::cell::RefCell::new(child);
-        eventually("the process has ended", async || {
-            ended.borrow_mut().try_wait().unwrap().map(|_| ())
+        let status = eventually("the process has ended", async || {
+            ended.borrow_mut().try_wait().unwrap()
         })
         .await;
         self.running.remove(&member);
+        status
     }
 
     pub(crate) fn signal(&self, member: u64, signal: Signal) {
@@ -180,12 +181,22 @@ impl Drop for Processes {
     }
 }
 
-/// A pacemaker when [`ARGUMENTS`] says so, and nothing otherwise.
+/// With [`ARGUMENTS`], this test's process is a pacemaker instead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pacemaker_process() {
-    let Ok(arguments) = std::env::var(ARGUMENTS) else {
-        return;
-    };
+async fn leader_that_is_told_to_stop_exits_with_success_and_is_replaced() {
+    if let Ok(arguments) = std::env::var(ARGUMENTS) {
+        return Box::pin(run_pacemaker(&arguments)).await;
+    }
+    let mut processes = Processes::start(crate::crons::real_now(), 1).await;
+    let leader = processes.leader().await;
+
+    processes.signal(leader, Signal::TERM);
+
+    assert!(processes.wait_for_exit(leader).await.success());
+    assert_ne!(processes.leader().await, leader);
+}
+
+async fn run_pacemaker(arguments: &str) {
     set_parent_process_death_signal(Some(Signal::KILL)).unwrap();
     let mut arguments = arguments.split(' ');
     let mut next = || arguments.next().unwrap().to_owned();
