@@ -88,10 +88,12 @@ impl Pacemaker {
         self.running.take().unwrap().await.unwrap()
     }
 
-    /// Drops everything where it stands.
+    /// Drops everything where it stands. Once this returns, it answers nothing.
     pub(crate) fn crash(mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            // Only a thread outside of the test's runtime may wait for another runtime.
+            let ending = std::thread::spawn(move || runtime.shutdown_timeout(TIMEOUT));
+            ending.join().unwrap();
         }
     }
 
