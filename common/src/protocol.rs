@@ -2,12 +2,16 @@
 //!
 //! The protocol version increases whenever the log, or a rule of `apply`, may contain something that older programs do
 //! not support. The replicated state records the version *in force*: the newest one that every pacemaker supports.
-//! Features of later versions are refused until then.
+//! Features of later versions are refused until then. Code never compares with a number: it asks for a [`Feature`].
+
+mod features;
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub use self::features::Feature;
 
 /// The protocol version, which determines the commands, fields and rules that a program supports.
 #[derive(
@@ -21,17 +25,14 @@ pub struct ProtocolVersion(pub u32);
 impl ProtocolVersion {
     /// The first version, which programs do not send.
     pub const FIRST: Self = Self(1);
-    /// Adds `timeouts`, stopping the old version's standalone types at a switch, the content of commands with an
-    /// idempotency key, the validity of join tokens, and services made by providers.
-    pub const SECOND: Self = Self(2);
-    /// Adds restored data next to the old data, which is kept for a week; the origins of applications; and lost data
-    /// that stays unavailable until it is restored or given up.
-    pub const THIRD: Self = Self(3);
-    /// Adds jobs for backups, restores and moves, sets of backups, archives that outlive a failover, the heartbeat,
-    /// the firewall, public addresses, and tunnels.
-    pub const FOURTH: Self = Self(4);
     /// The version of this program.
-    pub const CURRENT: Self = Self::FOURTH;
+    pub const CURRENT: Self = Self(5);
+
+    /// True if programs with this version have a feature.
+    #[must_use]
+    pub fn supports(self, feature: Feature) -> bool {
+        self >= feature.since()
+    }
 
     /// True for the first version. It is omitted in messages, so that older programs can read them.
     #[must_use]

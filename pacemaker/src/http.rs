@@ -13,6 +13,7 @@ mod clocks;
 mod cluster;
 mod cluster_backups;
 mod comparison;
+mod compatibility;
 mod crons;
 mod definitions;
 mod deployments;

@@ -1,10 +1,11 @@
 //! Applying the leader's plan, action by action.
 
 use common::id::Generation;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -42,16 +43,16 @@ impl LogCommand for Act {
 impl Action {
     fn needs(&self) -> Option<Feature> {
         if let Self::Retreat { .. } = self {
-            return Some(Feature::second("automatic rollbacks"));
+            return Some(Feature::AutomaticRollbacks);
         }
         let Self::Observe { seen, .. } = self else {
             return None;
         };
         if seen.is_overloaded {
-            return Some(Feature::third("recognizing overloaded instances"));
+            return Some(Feature::Overload);
         }
         let is_new = seen.unreachable.is_some() || seen.unready.is_some();
-        is_new.then_some(Feature::second("the readiness of instances"))
+        is_new.then_some(Feature::Readiness)
     }
 }
 

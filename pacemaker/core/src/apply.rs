@@ -49,9 +49,9 @@ impl State {
     /// The proposer checks this first, and can name those pacemakers.
     fn check_protocol(&self, command: &Command) -> Result<(), Rejection> {
         match command.needs() {
-            Some(feature) if feature.protocol > self.protocol => Err(RejectionCode::ReleaseNotInForce.with(format!(
+            Some(feature) if !self.supports(feature) => Err(RejectionCode::ReleaseNotInForce.with(format!(
                     "the cluster does not support {} yet: this needs protocol version {}, and it still uses {}: install the new pm on every pacemaker",
-                    feature.name, feature.protocol, self.protocol
+                    feature, feature.since(), self.protocol
                 ),
             )),
             Some(_) | None => Ok(()),

@@ -6,12 +6,12 @@
 mod audit;
 pub(crate) mod once;
 
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::LogCommand;
 
 pub use crate::applications::Deployed;
-pub use crate::log_command::Feature;
 pub use crate::nodes::JoinTokenRecord;
 pub use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode};
 pub use crate::releases::SettingChanges;

@@ -20,7 +20,6 @@ use common::routing_table::Backend;
 use common::rules::BackendProtocol;
 use common::time::Span;
 
-use crate::log_command::Feature;
 use crate::node_reports::NodeReports;
 use crate::records::applications::Version;
 use crate::records::instances::Instance;
@@ -28,8 +27,6 @@ use crate::state::State;
 
 pub use self::hung::restart_delay;
 pub use self::pages::{DuePages, PagePair, grace_period};
-
-const FEATURE: Feature = Feature::fourth("comparing releases, and the state of requests");
 
 /// An instance from which the leader can request pages.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 //! and what it does.
 
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::users::Scope;
@@ -21,65 +21,6 @@ pub(crate) trait LogCommand {
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
-}
-
-/// A feature that programs before some protocol version do not know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Feature {
-    /// The first version that supports it.
-    pub protocol: ProtocolVersion,
-    /// The feature, for people.
-    pub name: &'static str,
-}
-
-impl Feature {
-    /// The commands that came with the second protocol version.
-    pub(crate) const SECOND: Self = Self::second(
-        "users with roles, limits of workspaces, settings, repositories, offers, and certificates",
-    );
-    pub(crate) const REPLACED_DATA: Self = Self::third("keeping the replaced data after a restore");
-    pub(crate) const TEMPORARY_BACKUPS: Self =
-        Self::third("test restores, copies, and backups that are kept for a week");
-    pub(crate) const LOST_DATA: Self =
-        Self::third("removing a machine that has the only copy of some data");
-    pub(crate) const NOTIFICATIONS: Self = Self::third("notifications");
-    pub(crate) const DATA_JOBS: Self =
-        Self::fourth("sets of backups, and jobs for restores and moves");
-    pub(crate) const FILE_STANDBY: Self =
-        Self::fourth("standbys of files, MariaDB, Redis and MongoDB");
-    pub(crate) const NETWORK: Self =
-        Self::fourth("the firewall, public addresses and address records");
-    pub(crate) const DEFINITIONS: Self =
-        Self::fourth("overriding, stopping, publishing, applying and undeleting applications");
-    pub(crate) const RULES: Self = Self::third("rules at the routers");
-    pub(crate) const OBJECTS: Self = Self::third("recording the objects of a bucket");
-
-    pub(crate) const fn fourth(name: &'static str) -> Self {
-        Self {
-            protocol: ProtocolVersion::FOURTH,
-            name,
-        }
-    }
-
-    pub(crate) const fn second(name: &'static str) -> Self {
-        Self {
-            protocol: ProtocolVersion::SECOND,
-            name,
-        }
-    }
-
-    pub(crate) const fn third(name: &'static str) -> Self {
-        Self {
-            protocol: ProtocolVersion::THIRD,
-            name,
-        }
-    }
-
-    /// The one with the latest protocol version.
-    pub(crate) fn newest(features: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        let features = features.into_iter().flatten();
-        features.max_by_key(|feature| feature.protocol)
-    }
 }
 
 /// The sentence about a command in the audit log.

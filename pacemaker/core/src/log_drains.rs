@@ -6,11 +6,12 @@ use common::api::log_drains::LogDrainView;
 use common::id::{ApplicationId, InstanceId, LogDrainId, NodeId};
 use common::log_drain::{AssignedLogDrain, LogDrainStatus};
 use common::node::Role;
+use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::LOG_DRAINS_PER_APPLICATION_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::log_drains::LogDrain;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -18,8 +19,6 @@ use crate::records::settings::Sealed;
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
-
-const FEATURE: Feature = Feature::third("log drains");
 
 /// Adds a log drain. Adding the same URL again changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +33,7 @@ pub struct AddLogDrain {
 
 impl LogCommand for AddLogDrain {
     fn needs(&self) -> Option<Feature> {
-        Some(FEATURE)
+        Some(Feature::LogDrains)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -79,7 +78,7 @@ impl RemoveLogDrain {
 
 impl LogCommand for RemoveLogDrain {
     fn needs(&self) -> Option<Feature> {
-        Some(FEATURE)
+        Some(Feature::LogDrains)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

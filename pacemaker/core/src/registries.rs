@@ -2,10 +2,11 @@
 
 use common::api::registries::RegistryView;
 use common::id::{WorkspaceId, WorkspaceStub};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REGISTRIES_PER_WORKSPACE_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Registry, Sealed};
 use crate::state::State;
@@ -24,7 +25,7 @@ pub struct SetRegistry {
 
 impl LogCommand for SetRegistry {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("registries"))
+        Some(Feature::Registries)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -54,10 +54,11 @@ use common::id::{
 };
 use common::job::{JobKind, StepName};
 use common::manifest::service::serverless;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::releases::add_to;
@@ -112,7 +113,7 @@ pub struct RecordServices {
 
 impl LogCommand for RecordServices {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::second("creating services"))
+        Some(Feature::Services)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -15,7 +15,7 @@ use common::id::{
 };
 use common::job::{Job, JobKind};
 use common::node::{Node, NodeState, Role};
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use common::routing_table::Route;
 use common::settings::VariableName;
 use common::workspace::Workspace;
@@ -193,6 +193,12 @@ impl State {
     #[must_use]
     pub fn protocol(&self) -> ProtocolVersion {
         self.protocol
+    }
+
+    /// True if every pacemaker is known to support a feature.
+    #[must_use]
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.protocol.supports(feature)
     }
 
     /// The ID and hostname of the cluster.

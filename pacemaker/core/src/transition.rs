@@ -12,7 +12,7 @@ use common::application::CronKey;
 use common::id::{ApplicationId, Generation, InstanceId, JobId, NodeId, VersionNumber};
 use common::instance::{GONE_INSTANCES_KEPT, GoneInstance, InstanceGoal, InstanceState};
 use common::job::Job;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 
 use crate::records::applications::{Application, Version};
@@ -222,7 +222,7 @@ impl<'a> Transition<'a> {
             instance.seen.state,
             InstanceState::Allocated | InstanceState::Registered
         );
-        (has_run && self.state.protocol >= ProtocolVersion::SECOND).then(|| GoneInstance {
+        (has_run && self.state.supports(Feature::GoneInstances)).then(|| GoneInstance {
             id: instance.id,
             instance_type: instance.instance_type.clone(),
             version: instance.version,

@@ -7,7 +7,7 @@ use common::api::disks::{DiskMeasurement, MEASURE_NODE, NodeDisk};
 use common::api::statistics::{POINTS_MAX, SeriesGrouping};
 use common::api::usage::Consumption;
 use common::node::Node;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::statistics::Window;
 use common::time::{Span, Timestamp};
 use futures_util::{StreamExt as _, stream};
@@ -83,9 +83,9 @@ impl Duty for Meter {
 
 fn due_hour(state: &State) -> Option<Timestamp> {
     let now = wall_clock();
-    state.unrecorded_since(now).filter(|from| {
-        from.after(HOUR).after(DELAY) <= now && state.protocol() >= ProtocolVersion::THIRD
-    })
+    state
+        .unrecorded_since(now)
+        .filter(|from| from.after(HOUR).after(DELAY) <= now && state.supports(Feature::Usage))
 }
 
 impl Meter {

@@ -9,7 +9,7 @@ use common::api::buckets::{
     ADOPT, AdoptRequest, BUCKET, BucketRequest, BucketView, SET_BUCKET, UNKNOWN, UnknownBackups,
 };
 use common::api::services::OrderAccepted;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
@@ -68,7 +68,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
                 )
             })?;
             bucket.keeps_versions =
-                keeps_versions && api.read(State::protocol) >= ProtocolVersion::FOURTH;
+                keeps_versions && api.read(State::protocol).supports(Feature::BucketVersions);
             matching_buckets(&api, &store).await
         }
         None => BTreeSet::new(),
@@ -103,7 +103,7 @@ async fn verify(bucket: &Bucket, sealer: &Sealer) -> io::Result<(Store, bool)> {
 async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
     let samples: BTreeMap<u32, String> = api.read(|state| {
         let needed = state.needed_objects().into_iter();
-        let needed = needed.filter(|_| state.protocol() >= ProtocolVersion::THIRD);
+        let needed = needed.filter(|_| state.supports(Feature::BucketObjects));
         needed
             .map(|(number, key)| (number, key.to_owned()))
             .collect()

@@ -11,7 +11,7 @@ use common::api::{JobStarted, NoQuery};
 use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber, WorkspaceStub};
 use common::manifest::overrides::{Overrides, values_of};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::settings::VariableName;
@@ -254,7 +254,7 @@ pub(super) async fn retry(
         let application = state
             .applications()
             .get(&id)
-            .filter(|_| state.protocol() >= ProtocolVersion::FOURTH)?;
+            .filter(|_| state.supports(Feature::Definitions))?;
         let release = number.map_or_else(
             || application.current_or_newest(),
             |number| application.versions.get(&number),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use common::api::applications::{RebuildRequest, SuggestedService};
 use common::api::{CopyRequest, DeployRequest, JobStarted, NoQuery};
+use common::application::VersionSpec;
 use common::application::keep::KeptPath;
-use common::application::{Limits, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES, Notice};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::settings::VariableName;
@@ -98,7 +98,7 @@ pub(crate) async fn copy(
             .promoted(state.definition_of(original));
         Ok::<_, Failure>(state.define(&workspace, &original.name, wanted, Operation::Prepare)?)
     })?;
-    if api.read(State::protocol) >= ProtocolVersion::FOURTH {
+    if api.read(State::protocol).supports(Feature::Definitions) {
         definitions::propose(&api, call.key.clone().without_key(), define).await?;
     } else {
         for service in define
@@ -263,8 +263,8 @@ async fn deploy(
     let workspace = &deployment.workspace;
     let checked = check_content(api, caller, &deployment).await?;
     let name = checked.spec.application.clone();
-    let release = api.read(State::protocol);
-    let is_second = release >= ProtocolVersion::SECOND;
+    let protocol = api.read(State::protocol);
+    let has_revisions = protocol.supports(Feature::Revisions);
     let secrets = generate_secrets(api, &checked, &deployment)?;
     let mut spec = checked.spec;
     api.read(|state| keep_quantities(state, workspace, &mut spec, &checked.scaled));
@@ -284,7 +284,7 @@ async fn deploy(
             || content.package.is_some()
             || is_planned,
     };
-    if is_second {
+    if protocol.supports(Feature::Services) {
         let services = options.suggested_services;
         let new = NewRelease {
             workspace,
@@ -299,7 +299,7 @@ async fn deploy(
             );
         });
     }
-    if release >= ProtocolVersion::THIRD
+    if protocol.supports(Feature::FetchedLanguages)
         && (content.package.is_none() || content.has_fetched_languages)
     {
         api.read(|state| state.fetch_missing_languages(&mut spec));
@@ -308,7 +308,7 @@ async fn deploy(
         prepare.is_clean = options.clean;
     }
     notices.extend(api.read(|state| state.drop_hostnames(workspace, &mut spec)));
-    drop_unsupported(&mut spec, release);
+    super::compatibility::drop_unsupported(&mut spec, protocol);
     notices.extend(keep::add_kept_paths(api, workspace, &mut spec, suggested_paths).await?);
     let command = key.once(Command::Deploy(Deploy {
         workspace: deployment.workspace,
@@ -316,10 +316,12 @@ async fn deploy(
         manifest: content.manifest,
         source: content.source,
         promote: options.promote,
-        cron_key: Some(cron_key(is_second)?),
-        revision: content.revision.filter(|_| is_second),
-        package: content.package.filter(|_| is_second),
-        origin: content.origin.filter(|_| release >= ProtocolVersion::THIRD),
+        cron_key: Some(cron_key(protocol.supports(Feature::Sandboxes))?),
+        revision: content.revision.filter(|_| has_revisions),
+        package: content.package.filter(|_| has_revisions),
+        origin: content
+            .origin
+            .filter(|_| protocol.supports(Feature::Origins)),
         settings_of: options.original,
         secrets,
         backs_up: options.backup,
@@ -443,32 +445,6 @@ fn keep_quantities(
             .scale
             .as_ref()
             .map_or(quantity, |scale| scale.clamp_quantity(quantity));
-    }
-}
-
-/// Removes what some pacemakers do not support yet.
-fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
-    spec.skips_comparison &= protocol >= ProtocolVersion::FOURTH;
-    if protocol < ProtocolVersion::FOURTH {
-        for instance_type in &mut spec.instance_types {
-            instance_type.overlap = None;
-        }
-    }
-    if protocol < ProtocolVersion::THIRD {
-        // Before that, every exclusive type has a lease.
-        for instance_type in &mut spec.instance_types {
-            instance_type.leased = false;
-        }
-    }
-    if protocol < ProtocolVersion::SECOND {
-        // The first release accepted these, but they had no effect.
-        spec.release = None;
-        for instance_type in &mut spec.instance_types {
-            instance_type.limits = Limits {
-                disk: instance_type.limits.disk,
-                ..Limits::default()
-            };
-        }
     }
 }
 

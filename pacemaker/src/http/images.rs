@@ -79,7 +79,7 @@ pub(super) async fn apply_pinned(
         .instance_types
         .iter()
         .any(InstanceTypeSpec::wants_network);
-    if wants_network && !api.read(|state| state.supports(Capability::Network)) {
+    if wants_network && !api.read(|state| state.has_capability(Capability::Network)) {
         messages.push(format!(
             "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name. For their own network, a node needs {}",
             Capability::Network.needs()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::api::NoQuery;
 use common::api::imports::{ABANDON, BEGIN, FINISH, ImportStarted};
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::services::BackupTask;
 
@@ -78,7 +78,7 @@ async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
     let transfer = Transfer::new(application, service, &api.context);
     let transfer = transfer.map_err(|error| copy_failed(service, &error))?;
-    let is_new = api.read(State::protocol) >= ProtocolVersion::THIRD;
+    let is_new = api.read(State::protocol).supports(Feature::ReplacedData);
     if is_new && transfer.merges_databases() {
         return Ok(transfer);
     }

@@ -13,7 +13,7 @@ use common::id::{ApplicationId, NodeId, WorkspaceStub};
 use common::manifest::Notice;
 use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::node::Node;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::Method;
@@ -58,7 +58,7 @@ async fn change(
     let paths = paths.map_err(|error| refusal(&error.to_string()))?;
     if !call.body.remove && paths.iter().any(KeptPath::is_in_image) {
         // These would create the volume without what the instances have written.
-        let older = older_hearts(&api, ProtocolVersion::FOURTH).await?;
+        let older = older_hearts(&api, Feature::KeptImagePaths).await?;
         older.first().map_or(Ok(()), |node| Err(too_old(*node)))?;
     }
     let node = if call.body.remove {
@@ -89,7 +89,7 @@ fn cost_notice(state: &State, id: ApplicationId) -> Option<Notice> {
     let versions = &state.applications().get(&id)?.versions;
     let spec = &versions.values().next_back()?.spec;
     let typed = state.typed(id);
-    let offer = if state.protocol() < ProtocolVersion::FOURTH || spec.overlaps_on_uploads() {
+    let offer = if !state.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
         String::new()
     } else if spec.starts_at_handover() {
         format!(
@@ -125,7 +125,7 @@ async fn node_with_files(api: &Api, id: ApplicationId, paths: &[KeptPath]) -> Op
             .collect();
         nodes.retain(|node| running.contains(&node.id) || !state.is_silent(node.id));
         let has_choice = nodes.len() > 1 && !application.has_files;
-        (has_choice && state.protocol() >= ProtocolVersion::FOURTH).then_some((nodes, running))
+        (has_choice && state.supports(Feature::KeptPathNode)).then_some((nodes, running))
     })?;
     let sizes = join_all(nodes.iter().map(|node| written_bytes(api, node, id, paths))).await;
     let mut best: Option<(bool, u64, NodeId)> = None;
@@ -176,18 +176,18 @@ fn refusal(reason: &str) -> Failure {
     )
 }
 
-/// The live nodes whose hearts are older than a protocol version. Before the third, they ignore kept paths.
-async fn older_hearts(api: &Api, protocol: ProtocolVersion) -> ApiResult<Vec<NodeId>> {
+/// The live nodes whose hearts lack a feature.
+async fn older_hearts(api: &Api, feature: Feature) -> ApiResult<Vec<NodeId>> {
     let reports = api.leader.node_reports().await;
     let reports = reports.map_err(|_| ProposeError::NoLeader)?;
     let hearts = reports.hearts.iter();
-    let older = hearts.filter(|(_, heart)| heart.report.protocol < protocol);
+    let older = hearts.filter(|(_, heart)| !heart.report.protocol.supports(feature));
     let older = older.map(|(node, _)| *node);
     Ok(api.read(|state| older.filter(|node| !state.is_silent(*node)).collect()))
 }
 
 pub(super) async fn check_hearts(api: &Api) -> ApiResult<()> {
-    let older = older_hearts(api, ProtocolVersion::THIRD).await?;
+    let older = older_hearts(api, Feature::KeptPaths).await?;
     older.first().map_or(Ok(()), |node| Err(too_old(*node)))
 }
 
@@ -240,11 +240,7 @@ pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> Ap
         let current = state.applications().get(&id)?.current_version()?;
         Some(!current.spec.keep.is_empty())
     });
-    if keeps_paths == Some(true)
-        && older_hearts(api, ProtocolVersion::THIRD)
-            .await?
-            .contains(&node)
-    {
+    if keeps_paths == Some(true) && older_hearts(api, Feature::KeptPaths).await?.contains(&node) {
         return Err(too_old(node));
     }
     Ok(())
@@ -306,7 +302,7 @@ pub(super) async fn add_kept_paths(
     }
     let is_recognized = is_new && !new.is_empty() && obstacle.is_none();
     if overlapped == Some(true)
-        || is_recognized && api.read(State::protocol) >= ProtocolVersion::FOURTH
+        || is_recognized && api.read(State::protocol).supports(Feature::Overlap)
     {
         spec.allow_overlap_on_uploads();
     }
@@ -323,7 +319,7 @@ async fn keep_suggested(
     spec: &mut VersionSpec,
     new: &[KeptPath],
 ) -> ApiResult<Option<&'static str>> {
-    if !older_hearts(api, ProtocolVersion::THIRD).await?.is_empty() {
+    if !older_hearts(api, Feature::KeptPaths).await?.is_empty() {
         return Ok(Some(NOT_UPGRADED));
     }
     let result = spec.add_kept_paths(new);
@@ -359,7 +355,7 @@ fn blocker(
         let mut names = application.settings().all.keys();
         names.any(|name| name.as_str() == "DATABASE_URL")
     };
-    if state.protocol() < ProtocolVersion::THIRD {
+    if !state.supports(Feature::KeptPaths) {
         Some(NOT_UPGRADED)
     } else if spec.services.iter().any(is_database) || application.is_some_and(has_url) {
         Some(HAS_DATABASE)

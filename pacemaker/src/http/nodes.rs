@@ -1,7 +1,6 @@
 //! Nodes: registration, assignments, and the logs that they keep.
 
 mod administration;
-mod old_hearts;
 mod secrets;
 
 use std::sync::Arc;
@@ -113,7 +112,7 @@ async fn assignment(
                 addresses.complete_urls(subject);
             }
             if caller.user().is_none() {
-                old_hearts::refuse_new_directories(&mut assignment, &headers);
+                super::compatibility::refuse_new_directories(&mut assignment, &headers);
             }
             Ok(Some(assignment))
         })?;

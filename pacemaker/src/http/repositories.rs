@@ -8,7 +8,7 @@ use common::api::repositories::{
 };
 use common::forge;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::repository::Keys;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, WantFetch};
@@ -90,7 +90,7 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
     let were_public = known.is_some_and(|known| {
         known.url == wanted.url && known.has_previews && !known.has_private_previews
     });
-    let is_public_by_default = were_public || state.protocol() < ProtocolVersion::THIRD;
+    let is_public_by_default = were_public || !state.supports(Feature::Rules);
     !wanted.has_public_previews.unwrap_or(is_public_by_default)
 }
 

@@ -6,7 +6,7 @@ use common::api::cluster::CREATE_JOIN_TOKEN;
 use common::api::{CreateJoinToken, JOIN_TOKEN_TTL_MAX, JoinTokenCreated, NoQuery};
 use common::digest::Digest;
 use common::join_token::JoinToken;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use pacemaker_client::tls::wall_clock;
 use pacemaker_core::State;
@@ -77,7 +77,9 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> Ap
         return Ok(expires);
     }
     // The first release only has the log's time.
-    let has_ttl = api.read(State::protocol) >= ProtocolVersion::SECOND;
+    let has_ttl = api
+        .read(State::protocol)
+        .supports(Feature::JoinTokenLifetime);
     let start = if has_ttl {
         wall_clock()
     } else {

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::NodeId;
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use pacemaker_core::State;
-use pacemaker_core::command::{AdoptProtocol, Command, Feature, Once, Rejection, RejectionCode};
+use pacemaker_core::command::{AdoptProtocol, Command, Once, Rejection, RejectionCode};
 
 use crate::raft::{ProposeError, Proposer};
 
@@ -78,10 +78,11 @@ impl Proposer {
 
     /// Prepares a command for the log. Refuses it while some pacemaker would not understand it.
     pub(super) async fn admit(&self, command: Command) -> Result<Arc<Command>, Rejection> {
-        let supports_authors = self.replica.read(State::protocol) >= ProtocolVersion::SECOND;
-        let command = match supports_authors {
-            true => command,
-            false => command.with_author(None),
+        let supports_authors = self.replica.read(State::protocol).supports(Feature::Users);
+        let command = if supports_authors {
+            command
+        } else {
+            command.with_author(None)
         };
         if let Some(feature) = command.needs() {
             self.until_active(feature).await?;
@@ -99,7 +100,12 @@ impl Proposer {
                 ..
             })
         );
-        if !no_fingerprint || self.replica.read(State::protocol) < ProtocolVersion::SECOND {
+        if !no_fingerprint
+            || !self
+                .replica
+                .read(State::protocol)
+                .supports(Feature::Fingerprints)
+        {
             return Ok(command);
         }
         Arc::unwrap_or_clone(command)
@@ -112,14 +118,14 @@ impl Proposer {
         let is_old = |member: &MemberProtocol| {
             member
                 .protocol
-                .is_some_and(|protocol| protocol < feature.protocol)
+                .is_some_and(|protocol| !protocol.supports(feature))
         };
         let timeout = if self.releases().iter().any(is_old) {
             Duration::ZERO
         } else {
             ADOPTION_TIMEOUT
         };
-        let adopted = active.wait_for(|protocol| *protocol >= feature.protocol);
+        let adopted = active.wait_for(|protocol| protocol.supports(feature));
         match tokio::time::timeout(timeout, adopted).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(self.refusal(feature)),
@@ -127,9 +133,8 @@ impl Proposer {
     }
 
     fn refusal(&self, feature: Feature) -> Rejection {
-        let Feature { protocol, name } = feature;
         let outdated = self.releases().into_iter().filter(|member| {
-            !member.is_connected || member.protocol.is_none_or(|known| known < protocol)
+            !member.is_connected || member.protocol.is_none_or(|known| !known.supports(feature))
         });
         let mut reasons: Vec<String> = outdated.map(|member| self.describe(member)).collect();
         if reasons.is_empty() {
@@ -138,7 +143,8 @@ impl Proposer {
         Rejection {
             code: RejectionCode::ReleaseNotInForce,
             message: format!(
-                "the cluster does not support {name} yet, because that needs protocol version {protocol} on every pacemaker: {}",
+                "the cluster does not support {feature} yet, because that needs protocol version {} on every pacemaker: {}",
+                feature.since(),
                 reasons.join("; ")
             ),
             other: None,

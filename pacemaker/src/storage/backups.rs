@@ -37,7 +37,7 @@ use std::time::Duration;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::ExportedData;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use futures_util::{StreamExt as _, stream};
 use host::bugs::contain;
 use pacemaker_core::State;
@@ -182,10 +182,10 @@ impl BackupRunner {
         let is_stored = stored.is_some();
         let restored_size = stored
             .and_then(|stored| stored.restored_size)
-            .filter(|_| self.has_protocol(ProtocolVersion::THIRD));
+            .filter(|_| self.supports(Feature::TemporaryBackups));
         let reading = stored
             .and_then(|stored| stored.reading.clone())
-            .filter(|_| self.has_protocol(ProtocolVersion::FOURTH));
+            .filter(|_| self.supports(Feature::DataJobs));
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
         let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
         self.note(Command::RecordBackup(RecordBackup {
@@ -202,8 +202,8 @@ impl BackupRunner {
         tokio::spawn(contain(self.clone().sweep()));
     }
 
-    fn has_protocol(&self, protocol: ProtocolVersion) -> bool {
-        self.context.read(State::protocol) >= protocol
+    fn supports(&self, feature: Feature) -> bool {
+        self.context.read(State::protocol).supports(feature)
     }
 
     /// Proposes a command without which the work cannot continue.

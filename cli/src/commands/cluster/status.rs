@@ -178,7 +178,7 @@ mod tests {
 
         let upgraded = MemberView {
             node: NodeId(2),
-            known_release: Some(ProtocolVersion::SECOND),
+            known_release: Some(ProtocolVersion(2)),
             is_leader: false,
             ..status.members[0].clone()
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::api::network::{PublicAddresses, SET_ADDRESSES};
 use common::network::is_private;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -101,7 +101,7 @@ pub(super) async fn record(
         .map_err(connection.failed(ACTION))?;
     for server in servers
         .iter_mut()
-        .filter(|_| status.protocol >= ProtocolVersion::FOURTH)
+        .filter(|_| status.protocol.supports(Feature::PublicAddresses))
     {
         let facts = server.facts.node.as_ref();
         let Some(node) = nodes

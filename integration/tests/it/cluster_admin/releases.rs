@@ -222,7 +222,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     }
     let expected = [
         ProtocolVersion::CURRENT,
-        ProtocolVersion::SECOND,
+        ProtocolVersion(2),
         ProtocolVersion::FIRST,
     ]
     .map(|release| release.0);

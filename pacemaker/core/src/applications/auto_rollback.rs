@@ -10,7 +10,7 @@
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::JobKind;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::action::Action;
 use crate::instances::{Level, has_reached};
@@ -32,7 +32,7 @@ impl State {
     fn auto_rollback(&self, application: &Application) -> Option<(VersionNumber, String)> {
         let current = application.current_version()?;
         let before = application.warm?.version;
-        let is_possible = self.protocol >= ProtocolVersion::SECOND
+        let is_possible = self.supports(Feature::AutomaticRollbacks)
             && application.job.is_none()
             && before < current.number
             && has_reached(self, application, before, Level::Healthy)
@@ -54,7 +54,7 @@ impl State {
                         .any(|port| !now.rules.tcp.contains(port))
             })
         };
-        self.protocol >= ProtocolVersion::FOURTH
+        self.supports(Feature::RestrictedRollbacks)
             && earlier
                 .spec
                 .instance_types
@@ -66,7 +66,7 @@ impl State {
     pub(super) fn has_stayed_up(&self, application: &Application, version: VersionNumber) -> bool {
         let version = application.versions.get(&version);
         let mut instances = version.into_iter().flat_map(|one| self.instances_of(one));
-        self.protocol < ProtocolVersion::THIRD
+        !self.supports(Feature::RestartsDuringWatch)
             || instances.all(|instance| instance.seen.restarts == 0)
     }
 
@@ -168,7 +168,7 @@ impl Transition<'_> {
         let started = self.make_current(JobKind::Rollback, target);
         self.by = by;
         started?;
-        if self.state.protocol >= ProtocolVersion::FOURTH {
+        if self.state.supports(Feature::RestrictedRollbacks) {
             self.keep_restrictions(from, target);
         }
         if let Some(version) = self.version(target.application, from) {

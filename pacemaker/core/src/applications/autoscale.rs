@@ -6,6 +6,7 @@ mod rule;
 use common::application::{InstanceTypeSpec, ScaleSpec};
 use common::id::{ApplicationId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::InstanceState;
+use common::protocol::Feature;
 use common::routing_table::Backend;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,7 @@ use super::checks::check_idle;
 use super::scale::Scale;
 use crate::cluster::VersionPlacement;
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Scaling, Version};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -68,7 +69,7 @@ pub struct Autoscale {
 
 impl LogCommand for Autoscale {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("`scale`"))
+        Some(Feature::Autoscaling)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, HOSTNAME_MAX_BYTES, HostPattern};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::routing_table::API_LABEL;
 use common::rules::tcp;
 
@@ -50,7 +50,7 @@ pub(crate) fn check_claims(
         .flat_map(|instance_type| &instance_type.hostnames)
     {
         check_wildcard(state, application, pattern)?;
-        if state.protocol >= ProtocolVersion::SECOND {
+        if state.supports(Feature::HostnameClaims) {
             check_parents(state, application, pattern)?;
         }
     }
@@ -90,7 +90,7 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
 /// Refuses names that the cluster itself uses, or generates for other applications.
 fn check_unreserved(state: &State, application: &Application, name: &str) -> Result<(), Rejection> {
     let refuse = |reason: String| Err(RejectionCode::HostnameTaken.with(reason));
-    let has_rule = state.protocol >= ProtocolVersion::THIRD;
+    let has_rule = state.supports(Feature::ReservedHostnames);
     for hostname in state.cluster_hostnames() {
         let api = format!("{API_LABEL}.{hostname}");
         if name == api || has_rule && (name == hostname || is_under(name, &api)) {

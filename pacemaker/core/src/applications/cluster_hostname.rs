@@ -4,17 +4,16 @@
 //! and git remotes still use them. Only the names of single versions move at once.
 
 use common::id::{ApplicationId, HostPattern};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::claims::{conflicts_with_cluster, has_own_suffix};
 use crate::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use crate::limits::OLD_HOSTNAMES_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
-
-const HOSTNAMES: Feature = Feature::third("changing the cluster's hostname");
 
 /// Generates hostnames under another one from now on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +24,7 @@ pub struct SetHostname {
 
 impl LogCommand for SetHostname {
     fn needs(&self) -> Option<Feature> {
-        Some(HOSTNAMES)
+        Some(Feature::ClusterHostnames)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -69,7 +68,7 @@ pub struct ForgetHostname {
 
 impl LogCommand for ForgetHostname {
     fn needs(&self) -> Option<Feature> {
-        Some(HOSTNAMES)
+        Some(Feature::ClusterHostnames)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -6,7 +6,7 @@
 
 use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, NodeId};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::nodes::suits;
 use crate::records::applications::{Application, Version};
@@ -101,7 +101,7 @@ impl State {
 
     /// The node of the application's latest instance, even a removed one, among those that can run a version.
     fn last_node_of(&self, application: &Application, spec: &VersionSpec) -> Option<NodeId> {
-        if self.protocol < ProtocolVersion::FOURTH {
+        if !self.supports(Feature::KeptPathNode) {
             return None;
         }
         let placed = application
@@ -183,7 +183,7 @@ impl Transition<'_> {
     fn leave_node(&mut self, id: ApplicationId, node: NodeId) {
         let application = self.state.applications.get(&id);
         let has_data = application.is_some_and(Application::may_have_written);
-        if has_data && self.state.protocol >= ProtocolVersion::THIRD {
+        if has_data && self.state.supports(Feature::LostData) {
             self.mark_directories_lost(id, node);
         } else {
             self.reassign_files(id, node);

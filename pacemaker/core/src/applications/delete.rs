@@ -14,11 +14,12 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, InstanceId, NodeId, VersionNumber};
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::checks::check_idle;
 use crate::limits::DELETED_APPLICATIONS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -60,7 +61,7 @@ pub struct DeleteWithoutBackup(pub DeleteApplication);
 
 impl LogCommand for DeleteWithoutBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::TEMPORARY_BACKUPS)
+        Some(Feature::TemporaryBackups)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

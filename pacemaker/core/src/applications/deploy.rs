@@ -11,7 +11,7 @@ use common::id::{ApplicationId, VersionId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
 use common::manifest::MANIFEST_MAX_BYTES;
 use common::origin::Origin;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::VariableName;
@@ -26,7 +26,7 @@ use super::packages::no_package;
 use crate::cluster::VersionPlacement;
 use crate::jobs::steps_of_deployment;
 use crate::limits::{APPLICATIONS_MAX, VERSIONS_PER_APPLICATION_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::jobs::add_backup_step;
@@ -139,13 +139,11 @@ impl LogCommand for Deploy {
         } = self;
         let is_new = revision.is_some() || package.is_some();
         Feature::newest([
-            is_new.then_some(Feature::second("commits, and packages of other workspaces")),
-            origin
-                .is_some()
-                .then_some(Feature::third("the origin of a source")),
-            settings_of.map(|_| Feature::third("publishing with settings")),
-            (!secrets.is_empty()).then_some(Feature::fourth("generated secrets")),
-            backs_up.then_some(Feature::fourth("backups before an update")),
+            is_new.then_some(Feature::Revisions),
+            origin.is_some().then_some(Feature::Origins),
+            settings_of.map(|_| Feature::PublishedSettings),
+            (!secrets.is_empty()).then_some(Feature::GeneratedSecrets),
+            backs_up.then_some(Feature::SafeUpdates),
             version_feature(spec),
         ])
     }
@@ -305,7 +303,7 @@ impl Deploy {
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),
             credentials: None,
-            has_sandbox: change.state.protocol >= ProtocolVersion::SECOND,
+            has_sandbox: change.state.supports(Feature::Sandboxes),
             settings,
             is_released: false,
             change: None,
@@ -317,7 +315,7 @@ impl Deploy {
                 .secrets_from_workspace(&application, &self.spec),
             untouched: BTreeSet::new(),
             adopted: BTreeMap::new(),
-            is_untried: change.state.protocol >= ProtocolVersion::SECOND,
+            is_untried: change.state.supports(Feature::AutomaticRollbacks),
         };
         (application, version)
     }
@@ -370,7 +368,8 @@ impl Transition<'_> {
                 .values()
                 .filter(|version| version.number != newest && is_removable(application, version))
                 .filter(|version| {
-                    protocol < ProtocolVersion::THIRD || !is_last_user(application, version)
+                    !protocol.supports(Feature::RetainedServices)
+                        || !is_last_user(application, version)
                 })
                 .min_by_key(|version| {
                     let is_restart = version.repeats.is_some() && version.change.is_none();

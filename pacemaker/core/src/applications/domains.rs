@@ -3,11 +3,12 @@
 //! They belong to the application, not to a release, so a rollback keeps them.
 
 use common::id::{ApplicationId, HostPattern, InstanceTypeName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::claims::{check_name, check_parents};
 use crate::limits::HOSTNAMES_PER_VERSION_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -41,7 +42,7 @@ impl LogCommand for AddDomain {
         Some(
             self.redirect_to
                 .as_ref()
-                .map_or(Feature::SECOND, |_| Feature::RULES),
+                .map_or(Feature::Domains, |_| Feature::Rules),
         )
     }
 
@@ -81,7 +82,7 @@ impl LogCommand for AddDomain {
 
 impl LogCommand for RemoveDomain {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Domains)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

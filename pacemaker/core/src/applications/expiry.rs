@@ -5,11 +5,12 @@
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, WorkspaceId};
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::applications::delete::DeleteApplication;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -27,7 +28,7 @@ pub struct Expire {
 
 impl LogCommand for Expire {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("the expiry of applications"))
+        Some(Feature::Expiry)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -7,9 +7,8 @@ use common::application::keep::KeptPath;
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::manifest::service::serverless;
 use common::manifest::service::{POSTGRES, server};
+use common::protocol::Feature;
 use common::rules::is_default;
-
-use crate::log_command::Feature;
 
 /// The newest protocol feature that a version uses.
 pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
@@ -34,28 +33,25 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         .iter()
         .any(|service| serverless().all(|free| free != service.plugin.as_str()));
     let version_needs = [
-        (home.is_some(), "`application.home`"),
-        (has_directory, "`paasmaker.service.filesystem`"),
-        (has_offer, "services from offers"),
-        (has_variables, "variables of services"),
-        (release.is_some(), "`application.release`"),
+        (home.is_some(), Feature::Home),
+        (has_directory, Feature::Directories),
+        (has_offer, Feature::Offers),
+        (has_variables, Feature::ServiceVariables),
+        (release.is_some(), Feature::ReleaseCommands),
     ];
-    let version_needs =
-        version_needs.map(|(is_used, what)| is_used.then_some(Feature::second(what)));
+    let version_needs = version_needs.map(|(is_used, feature)| is_used.then_some(feature));
     let type_needs = instance_types.iter().map(type_feature);
-    let keep_needs = (!keep.is_empty()).then_some(super::keep::KEEP);
-    let log_needs = logs.map(|_| Feature::third("`application.logs`"));
+    let keep_needs = (!keep.is_empty()).then_some(Feature::KeptPaths);
+    let log_needs = logs.map(|_| Feature::LogLimits);
     let is_clean = prepare.as_ref().is_some_and(|prepare| prepare.is_clean);
-    let build_needs = (is_clean || spec.fetched_languages().next().is_some()).then_some(
-        Feature::third("clean builds, and fetched versions of languages"),
-    );
+    let build_needs = (is_clean || spec.fetched_languages().next().is_some())
+        .then_some(Feature::FetchedLanguages);
     let release_needs = release
         .as_ref()
         .and_then(|release| release.instance_type.as_ref())
-        .map(|_| Feature::third("`instance` of release commands"));
+        .map(|_| Feature::ReleaseCommandType);
     let service_needs = services.iter().map(|service| {
-        (!service.extensions.is_empty() || service.standby)
-            .then_some(Feature::third("`extensions` and `standby` of services"))
+        (!service.extensions.is_empty() || service.standby).then_some(Feature::ServiceOptions)
     });
     let is_copied = |service: &ServiceSpec| {
         let server = server(service.plugin.as_str());
@@ -66,13 +62,12 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
         type_needs.chain(service_needs).chain(version_needs).chain([
             keep_needs,
             log_needs,
-            skips_comparison.then_some(Feature::fourth("`compare_releases`")),
-            (*standby || services.iter().any(is_copied)).then_some(Feature::FILE_STANDBY),
-            (*backs_up || recipe.is_some())
-                .then_some(Feature::fourth("recipes and `backup_first`")),
+            skips_comparison.then_some(Feature::OptionalComparison),
+            (*standby || services.iter().any(is_copied)).then_some(Feature::FileStandby),
+            (*backs_up || recipe.is_some()).then_some(Feature::Recipes),
             keep.iter()
                 .any(KeptPath::is_in_image)
-                .then_some(Feature::fourth("kept paths of images")),
+                .then_some(Feature::KeptImagePaths),
             build_needs,
             release_needs,
         ]),
@@ -111,27 +106,27 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
     let features = [
         (
             runtime.image().is_some() || !sandbox.is_usual(),
-            Feature::third("images, `apt`, `port` and `public`"),
+            Feature::Images,
         ),
         (
             scale.is_some() || sleep.is_some() || directory.is_some() || static_files.is_some(),
-            Feature::third("`scale`, `sleep`, `static` and `directory`"),
+            Feature::OnDemand,
         ),
         (
             sandbox.has_own_network || !sandbox.allow_from.is_empty(),
-            Feature::fourth("`own_network` and `allow_from`"),
+            Feature::OwnNetworks,
         ),
         (
             runtime.image().is_some_and(|one| !one.container.is_usual()),
-            Feature::fourth("`environment`, `contents`, `read_only`, `restart` and `ready`"),
+            Feature::ContainerOptions,
         ),
-        (overlap.is_some(), Feature::fourth("overlap on kept paths")),
-        (!is_default(rules), Feature::RULES),
-        (*leased, Feature::third("leases for `exclusive: true`")),
-        (!timeouts.is_usual(), Feature::second("`timeouts`")),
-        (!https.is_usual(), Feature::second("`https`")),
-        (!limits.is_empty(), Feature::second("enforced `limits`")),
-        (has_command, Feature::second("crons with a `command`")),
+        (overlap.is_some(), Feature::Overlap),
+        (!is_default(rules), Feature::Rules),
+        (*leased, Feature::Leases),
+        (!timeouts.is_usual(), Feature::Timeouts),
+        (!https.is_usual(), Feature::Https),
+        (!limits.is_empty(), Feature::Limits),
+        (has_command, Feature::CommandCrons),
     ];
     Feature::newest(features.map(|(is_used, feature)| is_used.then_some(feature)))
 }

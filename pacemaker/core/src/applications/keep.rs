@@ -12,21 +12,19 @@ use common::assignment::with_provider;
 use common::id::{ApplicationId, ApplicationName, InstanceId, NodeId, WorkspaceStub};
 use common::instance::InstanceGoal;
 use common::manifest::service::directory_credentials;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::check_idle;
 use crate::instances::{has_no_process, is_silent};
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
-
-/// The protocol feature of kept paths.
-pub(super) const KEEP: Feature = Feature::third("kept paths (`keep`)");
 
 /// Keeps paths in addition to those of the manifest, or stops that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,11 +44,11 @@ impl LogCommand for KeepPaths {
     fn needs(&self) -> Option<Feature> {
         let has_volume = self.paths.iter().any(KeptPath::is_in_image);
         Some(if has_volume {
-            Feature::fourth("kept paths of images")
+            Feature::KeptImagePaths
         } else if self.node.is_some() {
-            Feature::fourth("choosing the node of kept paths")
+            Feature::KeptPathNode
         } else {
-            KEEP
+            Feature::KeptPaths
         })
     }
 

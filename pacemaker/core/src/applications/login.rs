@@ -1,7 +1,7 @@
 //! The login in front of applications: who may enter, where, and when sessions end.
 
 use common::id::ApplicationId;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::routing_table::Route;
 use common::workspace::PREVIEW_OF;
@@ -75,11 +75,11 @@ impl State {
 impl Transition<'_> {
     /// Ends a user's sessions at applications. For a group, ends all, because routers do not know its members.
     pub(crate) fn end_application_sessions(&mut self, of: &Grantee) {
-        if self.state.protocol < ProtocolVersion::THIRD {
+        if !self.state.supports(Feature::Rules) {
             return;
         }
         self.state.people.revocations = self.state.people.revocations.saturating_add(1);
-        let is_supported = self.state.protocol >= ProtocolVersion::FOURTH;
+        let is_supported = self.state.supports(Feature::RevokedVisitors);
         let revoked = &mut self.state.people.revoked_users;
         match of {
             Grantee::Person(name) if is_supported => revoked.push(name.to_string()),

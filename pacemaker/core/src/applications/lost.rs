@@ -9,10 +9,10 @@
 
 use common::api::nodes::StoredData;
 use common::id::{ApplicationId, NodeId, ServiceName, VersionNumber};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::{describe_data, workspace_flag};
 use crate::records::applications::{Application, LostDirectory, Version};
 use crate::records::backups::Backup;
@@ -32,7 +32,7 @@ pub struct StartEmpty {
 
 impl LogCommand for StartEmpty {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::LOST_DATA)
+        Some(Feature::LostData)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -338,7 +338,7 @@ impl Transition<'_> {
         let Some((id, name)) = lost.map(|(owner, name, _)| (owner.id, name.clone())) else {
             return;
         };
-        let needs_release = self.state.protocol >= ProtocolVersion::FOURTH
+        let needs_release = self.state.supports(Feature::DataJobs)
             && id != application
             && known.is_some_and(|known| {
                 !self.state.is_restoring(known, service)

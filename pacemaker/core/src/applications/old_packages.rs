@@ -7,12 +7,12 @@ use common::api::VersionState;
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, VersionNumber, WorkspaceId};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::deploy::{is_last_user, is_removable};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::users::Scope;
@@ -36,7 +36,7 @@ pub struct DropVersions {
 
 impl LogCommand for DropVersions {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("deleting old packages from a crowded disk"))
+        Some(Feature::PackageCleanup)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -95,7 +95,7 @@ pub struct ForgetDeleted {
 
 impl LogCommand for ForgetDeleted {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::fourth("forgetting deleted applications"))
+        Some(Feature::DeletedApplications)
     }
 
     fn audit(&self, _: &State) -> Option<AuditMessage> {
@@ -135,7 +135,7 @@ impl State {
         bytes: u64,
         now: Timestamp,
     ) -> (Vec<DropVersions>, Vec<ForgetDeleted>) {
-        if bytes == 0 || self.protocol < ProtocolVersion::THIRD {
+        if bytes == 0 || !self.supports(Feature::PackageCleanup) {
             return (Vec::new(), Vec::new());
         }
         let unused = self.unused_packages(now);

@@ -6,7 +6,7 @@
 use common::api::data_copies::CopyKind;
 use common::api::nodes::StoredData;
 use common::id::{NodeId, ServiceName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::nodes::{describe_data, workspace_flag};
 use crate::records::applications::Application;
@@ -129,9 +129,7 @@ impl State {
         let mut copies = self
             .copies_of(application, service)
             .into_iter()
-            .filter(|copy| {
-                copy.kind != CopyKind::Archive || self.protocol >= ProtocolVersion::FOURTH
-            });
+            .filter(|copy| copy.kind != CopyKind::Archive || self.supports(Feature::ArchiveIndex));
         Some(StoredData {
             fallback: copies.find(|copy| node.is_none_or(|node| copy.survives(node))),
             workspace: self.workspaces.get(&application.workspace)?.stub.clone(),

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::PackageReference;
 use common::digest::Digest;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{PACKAGE_GRACE, PACKAGES_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
@@ -43,7 +43,7 @@ impl LogCommand for CommitPackage {
         let PackageReference { digest, size } = &self.package;
         let (now, has_uploaders) = (
             change.now(),
-            change.state.protocol >= ProtocolVersion::THIRD,
+            change.state.supports(Feature::PackageUploaders),
         );
         let packages = &mut change.state.packages;
         if let Some(known) = packages.get(digest).filter(|known| known.size != *size) {
@@ -120,7 +120,7 @@ impl State {
     pub fn may_use_package(&self, holder: &Holder, digest: &Digest) -> bool {
         let may_read = |scope| self.allows(&holder.rights, UserRole::Developer, scope);
         // Before that protocol version, uploaders were not recorded.
-        if self.protocol < ProtocolVersion::THIRD || may_read(Scope::Cluster) {
+        if !self.supports(Feature::PackageUploaders) || may_read(Scope::Cluster) {
             return true;
         }
         let record = self.packages.get(digest);

@@ -9,6 +9,7 @@
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
 use common::forge::Forge;
 use common::id::{ApplicationId, ApplicationName, Generation, WorkspaceStub};
+use common::protocol::Feature;
 use common::repository::Fetched;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,7 @@ use crate::limits::{
     APPLICATIONS_MAX, FETCHES_KEPT, MESSAGE_MAX_BYTES, NAME_MAX_CHARACTERS, PREVIEWS_MAX,
     REPOSITORY_TEXT_MAX_CHARACTERS,
 };
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
@@ -83,15 +84,15 @@ impl LogCommand for ConnectRepository {
             .as_ref()
             .is_some_and(|one| !one.folder.is_default());
         Some(if has_folder {
-            Feature::third("a folder of a repository")
+            Feature::RepositoryFolders
         } else if self
             .repository
             .as_ref()
             .is_some_and(|one| one.has_private_previews)
         {
-            Feature::RULES
+            Feature::Rules
         } else {
-            Feature::SECOND
+            Feature::Repositories
         })
     }
 
@@ -165,7 +166,7 @@ impl LogCommand for ConnectRepository {
 
 impl LogCommand for WantFetch {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Repositories)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -205,7 +206,7 @@ impl LogCommand for WantFetch {
 
 impl LogCommand for RecordFetch {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Repositories)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

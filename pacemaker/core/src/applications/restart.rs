@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionId, VersionNumber};
 use common::job::{JobKind, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::checks::{check_idle, check_version_limit, crons_of, wanted_instances};
 use super::claims::check_claims;
 use crate::jobs::switching_steps;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -110,7 +110,7 @@ impl Transition<'_> {
                 .secrets_from_workspace(&application, &version.spec),
             untouched: BTreeSet::new(),
             adopted: BTreeMap::new(),
-            is_untried: self.state.protocol >= ProtocolVersion::SECOND,
+            is_untried: self.state.supports(Feature::AutomaticRollbacks),
             ..version.clone()
         };
         (application, version)

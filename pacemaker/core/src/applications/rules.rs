@@ -3,13 +3,14 @@
 use common::api::rules::{RuleChange, RulesView};
 use common::digest::Digest;
 use common::id::ApplicationId;
+use common::protocol::Feature;
 use common::rules::{Maintenance, NETWORKS_MAX, PAGE_MAX_BYTES, PAGE_STATUSES};
 use common::time::Span;
 use common::url_path::is_unambiguous;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAINTENANCE_HOLD_MAX, NAME_MAX_CHARACTERS, PASSWORDS_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -39,11 +40,9 @@ impl LogCommand for ChangeRule {
             self.change,
             RuleChange::Block { .. } | RuleChange::Open { .. } | RuleChange::Preflights { .. }
         ) {
-            return Some(Feature::fourth(
-                "blocked addresses, open paths and preflights",
-            ));
+            return Some(Feature::AccessExceptions);
         }
-        Some(Feature::RULES)
+        Some(Feature::Rules)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

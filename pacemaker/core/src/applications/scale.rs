@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::checks::check_quantity;
 use crate::cluster::VersionPlacement;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;

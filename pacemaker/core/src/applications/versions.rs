@@ -3,6 +3,7 @@
 use common::api::VersionState;
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::checks::{
@@ -10,7 +11,7 @@ use super::checks::{
 };
 use crate::cluster::VersionPlacement;
 use crate::jobs::{STARTING_STEPS, switching_steps, with_release, with_services};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;

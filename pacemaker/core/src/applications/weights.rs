@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 use common::api::VersionState;
 use common::id::{ApplicationId, InstanceTypeName};
 use common::job::JobKind;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::checks::{check_prepared, version_state, wanted_instances};
 use crate::cluster::VersionPlacement;
 use crate::jobs::{STARTING_STEPS, with_release, with_services};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::rules::{Canary, FailedCanary};
@@ -35,7 +36,7 @@ pub struct WeighVersion {
 
 impl LogCommand for WeighVersion {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::RULES)
+        Some(Feature::Rules)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -121,7 +122,7 @@ pub struct FailCanary {
 
 impl LogCommand for FailCanary {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::RULES)
+        Some(Feature::Rules)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -1,9 +1,10 @@
 //! The authority that signs certificates automatically.
 
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::certificates::{Account, Authority};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -31,7 +32,7 @@ pub struct RecordAccount {
 
 impl LogCommand for SetAuthority {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Certificates)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -76,7 +77,7 @@ impl LogCommand for SetAuthority {
 
 impl LogCommand for RecordAccount {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Certificates)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

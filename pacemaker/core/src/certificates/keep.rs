@@ -1,11 +1,12 @@
 //! Adding and removing certificates.
 
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::due::is_within_week;
 use crate::limits::{CERTIFICATES_MAX, MESSAGE_MAX_BYTES};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::certificates::{CertificateFailure, KnownCertificate, Origin};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -60,7 +61,7 @@ pub struct RecordCertificateFailure {
 
 impl LogCommand for KeepCertificate {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Certificates)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -114,7 +115,7 @@ impl LogCommand for KeepCertificate {
 
 impl LogCommand for RemoveCertificate {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Certificates)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -146,7 +147,7 @@ impl LogCommand for RemoveCertificate {
 
 impl LogCommand for RenewEarly {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("early renewals of certificates"))
+        Some(Feature::EarlyRenewals)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -166,7 +167,7 @@ impl LogCommand for RenewEarly {
 
 impl LogCommand for RecordCertificateFailure {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Certificates)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

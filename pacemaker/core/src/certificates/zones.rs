@@ -1,10 +1,11 @@
 //! The DNS zones in which the cluster creates the records that wildcard certificates need.
 
 use common::id::HostPattern;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::DNS_ZONES_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::certificates::DnsZone;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -21,7 +22,7 @@ pub struct SetDnsZone {
 
 impl LogCommand for SetDnsZone {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("DNS providers"))
+        Some(Feature::DnsProviders)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use common::network::is_private;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::network::AddressRecords;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -36,7 +37,7 @@ pub struct RecordAddressChange {
 
 impl LogCommand for RecordAddressChange {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NETWORK)
+        Some(Feature::PublicAddresses)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -3,11 +3,12 @@
 //! Their objects are recorded like those of services, so the leader deletes the ones that are no longer kept.
 
 use common::api::cluster_backups::{ClusterBackupView, ClusterBackupsView};
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CLUSTER_BACKUPS_KEPT, MESSAGE_MAX_BYTES};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::{ClusterBackup, ClusterBackups, LockedKey};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -15,7 +16,6 @@ use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
 
-const CLUSTER_BACKUPS: Feature = Feature::third("backups of the cluster");
 /// The shortest time between two scheduled backups, and the pause after a failure. Each uploads all packages.
 const INTERVAL_MIN: Span = Span::seconds(3600);
 
@@ -30,7 +30,7 @@ pub struct OrderClusterBackup {
 
 impl LogCommand for OrderClusterBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(CLUSTER_BACKUPS)
+        Some(Feature::ClusterBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -70,7 +70,7 @@ pub struct EndClusterBackups {}
 
 impl LogCommand for EndClusterBackups {
     fn needs(&self) -> Option<Feature> {
-        Some(CLUSTER_BACKUPS)
+        Some(Feature::ClusterBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -96,7 +96,7 @@ pub struct RecordClusterBackup {
 
 impl LogCommand for RecordClusterBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(CLUSTER_BACKUPS)
+        Some(Feature::ClusterBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -141,7 +141,7 @@ pub struct RecordClusterDownload {}
 
 impl LogCommand for RecordClusterDownload {
     fn needs(&self) -> Option<Feature> {
-        Some(CLUSTER_BACKUPS)
+        Some(Feature::ClusterBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -3,10 +3,10 @@
 use common::api::network::{NetworkChange, NetworkView};
 use common::id::NodeId;
 use common::network::{self, Network};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -24,7 +24,7 @@ pub struct ChangeNetwork {
 
 impl LogCommand for ChangeNetwork {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NETWORK)
+        Some(Feature::Firewall)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -107,7 +107,7 @@ impl LogCommand for ChangeNetwork {
 impl Transition<'_> {
     /// Renews the mesh after a change of nodes or networks, and all assignments unless the ports are open.
     pub(crate) fn renew_firewalls(&mut self) {
-        if self.state.protocol >= ProtocolVersion::FOURTH {
+        if self.state.supports(Feature::Firewall) {
             self.state.network.generation = self.index();
         }
         if !self.state.has_closed_ports() {
@@ -180,7 +180,7 @@ impl State {
         let nodes = self.nodes.values().map(|record| &record.node);
         let mut exposed = nodes.filter(|node| !node.description.address.is_loopback());
         if self.network.is_closed.is_none()
-            && self.protocol >= ProtocolVersion::FOURTH
+            && self.supports(Feature::Firewall)
             && exposed.next().is_some()
         {
             return vec!["The ports of instances and databases are open to everyone who reaches the machines, past the passwords at the routers. `pm cluster firewall close` admits only the nodes; if another firewall does that, `pm cluster firewall open` ends this message.".to_owned()];
@@ -189,7 +189,7 @@ impl State {
             .filter(|_| self.has_closed_ports())
             .filter_map(|node| {
                 let report = &reports.hearts.get(&node.id)?.report;
-                let reason = if report.protocol < ProtocolVersion::FOURTH {
+                let reason = if !report.protocol.supports(Feature::Firewall) {
                     "its pm is too old to close them: run `pm cluster upgrade`"
                 } else {
                     report.isolation.as_ref()?.firewall_failure.as_ref()?

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use common::id::{HostPattern, WorkspaceStub};
 use common::node::NodeDescription;
+use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::{JoinTokenRecord, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};

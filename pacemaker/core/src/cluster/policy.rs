@@ -9,13 +9,13 @@ use common::application::{SLEEP_MIN, VersionSpec};
 use common::credentials::default_variables;
 use common::credentials::references::{has_reference, reveals_secret};
 use common::id::WorkspaceStub;
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use common::secret::is_secret_name;
 use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES, VariableName};
 use common::workspace::{EXPIRY_MIN, PREVIEW_OF, Workspace};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Sealed, Value};
@@ -35,9 +35,9 @@ pub struct ChangeWorkspace {
 impl LogCommand for ChangeWorkspace {
     fn needs(&self) -> Option<Feature> {
         Some(if self.change.secrets.is_empty() {
-            Feature::third("variables and policies of workspaces")
+            Feature::WorkspacePolicies
         } else {
-            Feature::fourth("secrets of workspaces")
+            Feature::WorkspaceSecrets
         })
     }
 
@@ -105,7 +105,7 @@ impl ChangeWorkspace {
                 .as_ref()
                 .is_some_and(|value| reveals_secret(name.as_str(), value))
         });
-        if let Some((name, _)) = revealing.filter(|_| state.protocol >= ProtocolVersion::FOURTH) {
+        if let Some((name, _)) = revealing.filter(|_| state.supports(Feature::WorkspaceSecrets)) {
             return Err(RejectionCode::Invalid.with(visible_secret(name)));
         }
         let mut all = state
@@ -164,7 +164,7 @@ fn check(
         .fold(0, usize::saturating_add);
     let reason = if let Some((name, _)) = variables.iter().find(|(name, value)| {
         is_secret_name(name.as_str())
-            && (protocol < ProtocolVersion::FOURTH || !has_reference(value))
+            && (!protocol.supports(Feature::WorkspaceSecrets) || !has_reference(value))
     }) {
         visible_secret(name)
     } else if variables.len() > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {

@@ -1,10 +1,10 @@
 //! Activating a protocol version.
 
 use common::id::ApplicationId;
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 
 use common::id::{ApplicationId, VersionNumber, WorkspaceId, WorkspaceStub};
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use common::size::ByteSize;
 use common::workspace::WorkspaceLimits;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -28,7 +29,7 @@ pub struct LimitWorkspace {
 
 impl LogCommand for LimitWorkspace {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::WorkspaceLimits)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

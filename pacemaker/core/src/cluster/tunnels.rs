@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 
 use common::id::{ApplicationId, Generation, NodeId};
 use common::mesh::{Mesh, MeshNode, TunnelStatus};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection};
@@ -29,7 +29,7 @@ pub struct ReportTunnel {
 
 impl LogCommand for ReportTunnel {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NETWORK)
+        Some(Feature::Tunnels)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -57,7 +57,7 @@ impl State {
     /// The generation of the mesh; none until all pacemakers support tunnels.
     #[must_use]
     pub fn mesh_generation(&self) -> Option<Generation> {
-        (self.protocol >= ProtocolVersion::FOURTH)
+        self.supports(Feature::Tunnels)
             .then(|| self.network.generation.max(Generation(1)))
     }
 
@@ -142,7 +142,8 @@ impl State {
     fn tunnel_problem(&self, record: &NodeRecord, reports: &NodeReports) -> Option<String> {
         let (id, name) = (record.node.id, self.describe_node(record.node.id));
         let Some(tunnel) = self.tunnel_of(id) else {
-            let is_old = reports.hearts.get(&id)?.report.protocol < ProtocolVersion::FOURTH;
+            let protocol = reports.hearts.get(&id)?.report.protocol;
+            let is_old = !protocol.supports(Feature::Tunnels);
             return is_old.then(|| {
                 format!("The pm of {name} is too old to encrypt traffic: run `pm cluster upgrade`.")
             });

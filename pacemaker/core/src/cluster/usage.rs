@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use common::api::usage::{ApplicationUsage, Consumption};
 use common::id::{ApplicationId, WorkspaceId};
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::usage::UsageRecord;
 use crate::records::users::Scope;
@@ -43,7 +44,7 @@ pub struct RecordUsage {
 
 impl LogCommand for RecordUsage {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("records of usage"))
+        Some(Feature::Usage)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

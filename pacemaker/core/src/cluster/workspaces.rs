@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{WorkspaceId, WorkspaceStub};
+use common::protocol::Feature;
 use common::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::limits::WORKSPACES_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::text::{check_tags, check_text};

@@ -1,7 +1,7 @@
 //! Adding the commands that users request to the audit log.
 
 use common::id::{ApplicationName, WorkspaceStub};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::command::Command;
 use crate::limits::CHANGES_MAX;
@@ -70,7 +70,7 @@ impl State {
             let deployed = format!("deployed release {version}");
             change.text = change.text.replacen("deployed", &deployed, 1);
         }
-        if self.protocol >= ProtocolVersion::THIRD
+        if self.supports(Feature::ApplicationAudit)
             && change.application.is_none()
             && let Some((stub, name)) = creates
         {

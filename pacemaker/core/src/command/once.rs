@@ -1,11 +1,12 @@
 //! Commands with an idempotency key, and how a repeated one is recognized.
 
 use common::digest::Digest;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Author;
 use crate::state::State;
@@ -19,7 +20,7 @@ pub struct Once {
     /// The command to apply the first time.
     pub command: Box<Command>,
     /// The proposer's digest of the command's content, from
-    /// [`ProtocolVersion::SECOND`](common::protocol::ProtocolVersion::SECOND) on. Programs of different versions may
+    /// [`Feature::Fingerprints`] on. Programs of different versions may
     /// serialize the same command differently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<Digest>,
@@ -37,9 +38,7 @@ impl LogCommand for Once {
             // The author is left out until every program supports it.
             by: _,
         } = self;
-        let feature = fingerprint
-            .is_some()
-            .then_some(Feature::second("fingerprints of requests"));
+        let feature = fingerprint.is_some().then_some(Feature::Fingerprints);
         Feature::newest([feature, command.needs()])
     }
 

@@ -2,17 +2,16 @@
 
 use common::application::{CronKey, CronSpec, InstanceTypeSpec};
 use common::id::{ApplicationId, InstanceTypeName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::calls::cron_spec;
 use crate::limits::ADDED_CRONS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
-
-const ADDED_CRONS: Feature = Feature::third("crons outside the manifest");
 
 /// Adds a cron to those of the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +26,7 @@ pub struct AddCron {
 
 impl LogCommand for AddCron {
     fn needs(&self) -> Option<Feature> {
-        Some(ADDED_CRONS)
+        Some(Feature::AddedCrons)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -104,7 +103,7 @@ pub struct RemoveCron {
 
 impl LogCommand for RemoveCron {
     fn needs(&self) -> Option<Feature> {
-        Some(ADDED_CRONS)
+        Some(Feature::AddedCrons)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -2,10 +2,11 @@
 
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, RunId};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CRON_LIVE_MAX, CRON_LIVE_PER_CRON};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::crons::{CronRecord, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};

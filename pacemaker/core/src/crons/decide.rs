@@ -5,6 +5,7 @@
 
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,7 @@ use crate::limits::{
     CRON_CLOCK_SLACK, CRON_DECISIONS_MAX, CRON_GRACE, CRON_LIVE_MAX, CRON_LIVE_PER_CRON,
     CRON_MISSED_COUNTED,
 };
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::crons::{CronDecision, CronGrant, CronResult, RunPhase, SkipReason};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;

@@ -1,11 +1,12 @@
 //! Reports of attempts by the pacemakers that made them.
 
 use common::id::{ApplicationId, NodeId, RunId};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::runs::AttemptEnd;
 use crate::limits::CRON_REPORTS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::crons::{CronReport, CronResult, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use common::api::VersionState;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::JobKind;
+use common::protocol::Feature;
 use common::secret::Secret;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +13,7 @@ use super::write::settings_of;
 use crate::applications::check_idle;
 use crate::applications::deploy::Deploy;
 use crate::applications::scale::Scale;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::definitions::{Code, DataSource, Definition, DefinitionUndo};
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -57,7 +58,7 @@ pub enum Operation {
 
 impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::DEFINITIONS)
+        Some(Feature::Definitions)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -3,7 +3,7 @@
 use common::api::definitions::Stopped;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::applications::domains::check_domain;
 use crate::limits::{DELETED_DEFINITIONS_MAX, REPLACED_DATA_KEPT};
@@ -82,7 +82,7 @@ impl Transition<'_> {
     pub(crate) fn remember_deleted(&mut self, id: ApplicationId) {
         let state = &*self.state;
         let application = state.applications.get(&id).filter(|one| {
-            state.protocol >= ProtocolVersion::FOURTH
+            state.supports(Feature::DeletedApplications)
                 && one.current.is_some()
                 && one.serves.is_none()
                 && state.preview_source(one).is_none()

@@ -10,7 +10,7 @@ use common::application::{ReleaseSpec, ShellScript};
 use common::id::{ApplicationId, JobId, WorkspaceId, WorkspaceStub};
 use common::job::StepName;
 use common::manifest::service::PARAMETERS;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::settings::VariableName;
 use common::time::Span;
 use common::workspace::{PREVIEW_OF, Workspace};
@@ -41,7 +41,7 @@ impl State {
             .and_then(|one| one.tags.get(PREVIEW_OF)?.as_u64());
         let original = tag.and_then(|id| self.applications.get(&ApplicationId(id)));
         original
-            .filter(|_| self.protocol >= ProtocolVersion::FOURTH)
+            .filter(|_| self.supports(Feature::Previews))
             .map_or(workspace, |one| one.workspace)
     }
 
@@ -49,7 +49,7 @@ impl State {
     #[must_use]
     pub fn outdated_previews(&self) -> Vec<(ApplicationId, WorkspaceStub)> {
         let all = self.applications.values().filter(|one| {
-            self.protocol >= ProtocolVersion::FOURTH && one.current.is_some() && one.job.is_none()
+            self.supports(Feature::Previews) && one.current.is_some() && one.job.is_none()
         });
         let outdated = all.filter_map(|preview| {
             let original = self

@@ -4,9 +4,10 @@ use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
 use common::id::ApplicationId;
 use common::job::{JobKind, StepName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -23,7 +24,7 @@ pub struct SetStopped {
 
 impl LogCommand for SetStopped {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::DEFINITIONS)
+        Some(Feature::Definitions)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

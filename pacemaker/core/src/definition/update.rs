@@ -13,7 +13,7 @@ use common::application::InstanceTypeSpec;
 use common::application::image::Readiness;
 use common::id::ApplicationId;
 use common::job::{JobFailure, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use super::transfer::wait_until;
 use crate::log_command::LogCommand as _;
@@ -42,7 +42,7 @@ impl State {
                     && (next.spec.backs_up || next.spec.images().any(|image| image.is_updated))
         });
         is_due
-            && self.protocol >= ProtocolVersion::FOURTH
+            && self.supports(Feature::SafeUpdates)
             && !self.copied_services(application).is_empty()
     }
 }

@@ -6,9 +6,10 @@ use common::application::InstanceTypeSpec;
 use common::id::ApplicationId;
 use common::instance::InstanceState;
 use common::job::JobKind;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -25,7 +26,7 @@ pub struct RecordTrouble {
 
 impl LogCommand for RecordTrouble {
     fn needs(&self) -> Option<Feature> {
-        Some(super::FEATURE)
+        Some(Feature::ReleaseComparison)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

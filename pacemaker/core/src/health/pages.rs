@@ -6,13 +6,13 @@ use common::api::conditions::PageResponse;
 use common::id::{InstanceId, InstanceTypeName, JobId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobKind, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, has_pages};
 use crate::instances::{Level, has_reached};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::health::PageCheck;
 use crate::records::jobs::BACKUP_STEP;
@@ -75,7 +75,7 @@ pub struct RecordPages {
 
 impl LogCommand for RecordPages {
     fn needs(&self) -> Option<Feature> {
-        Some(super::FEATURE)
+        Some(Feature::ReleaseComparison)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -209,7 +209,7 @@ impl Transition<'_> {
                 )
             });
         if is_compared == Some(true)
-            && state.protocol >= ProtocolVersion::FOURTH
+            && state.supports(Feature::ReleaseComparison)
             && let Some(application) = self.application(target.application)
         {
             application.page_check = Some(PageCheck::BeforeSwitch);

@@ -3,11 +3,12 @@
 //! Only a switch that compared pages begins a watch, and a rollback is no such switch. So releases never alternate.
 
 use common::id::{ApplicationId, InstanceTypeName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, troubles};
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::health::ReleaseWatch;
@@ -32,7 +33,7 @@ pub struct FailRelease {
 
 impl LogCommand for FailRelease {
     fn needs(&self) -> Option<Feature> {
-        Some(super::FEATURE)
+        Some(Feature::ReleaseComparison)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -7,7 +7,7 @@ use common::assignment::FENCE_GRACE;
 use common::id::{InstanceId, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::job::JobKind;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use super::ranking::RankedInstances;
@@ -154,7 +154,7 @@ impl State {
                     job.kind == JobKind::Start || job.version_number != version.number
                 })
         };
-        self.protocol >= ProtocolVersion::SECOND
+        self.supports(Feature::StandaloneSwitch)
             && spec.standalone
             && !spec.exclusive
             && (application.is_standing_by(version.number) || is_canary())
@@ -208,8 +208,7 @@ impl State {
     /// True if instances of a type stop when their node has no contact with any pacemaker, so that another node may
     /// start a successor. If a version has directories, no other node has its files, so its instances need no lease.
     pub(crate) fn needs_lease(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
-        let has_files =
-            self.protocol >= ProtocolVersion::THIRD && version.directories().next().is_some();
+        let has_files = self.supports(Feature::Leases) && version.directories().next().is_some();
         spec.exclusive && (spec.leased || !has_files)
     }
 

@@ -3,10 +3,11 @@
 use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, NodeId};
 use common::instance::InstanceGoal;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::desired_state::is_met;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -24,7 +25,7 @@ pub struct MoveInstance {
 
 impl LogCommand for MoveInstance {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("moving instances"))
+        Some(Feature::MovingInstances)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

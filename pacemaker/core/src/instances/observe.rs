@@ -9,7 +9,7 @@ use common::assignment::{HeartReport, InstanceReport};
 use common::id::{Generation, InstanceId, NodeId};
 use common::instance::{Failure, FailureCode, InstanceState, OUTPUT_TAIL_MAX_BYTES};
 use common::node::Role;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use super::desired_state::has_no_process;
 use crate::action::Action;
@@ -180,12 +180,14 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
 /// The reported health of an instance, once every pacemaker supports that.
 fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
     let reason = report.unready.as_ref()?;
-    (state.protocol >= ProtocolVersion::SECOND).then(|| truncate(reason, MESSAGE_MAX_BYTES))
+    state
+        .supports(Feature::Readiness)
+        .then(|| truncate(reason, MESSAGE_MAX_BYTES))
 }
 
 /// True if the heart reports an instance as overloaded, once every pacemaker supports that.
 fn is_overloaded(state: &State, report: &HeartReport, instance: InstanceId) -> bool {
-    state.protocol >= ProtocolVersion::THIRD && report.overloaded.contains(&instance)
+    state.supports(Feature::Overload) && report.overloaded.contains(&instance)
 }
 
 impl Transition<'_> {
@@ -235,7 +237,7 @@ impl Transition<'_> {
         };
         self.expose(id, exposure);
         // No retry would change the package, so a job that only installs it must not wait.
-        let is_refused = self.state.protocol >= ProtocolVersion::FOURTH
+        let is_refused = self.state.supports(Feature::RefusedPackages)
             && failure
                 .as_ref()
                 .is_some_and(|one| one.code == FailureCode::PackageRefused);

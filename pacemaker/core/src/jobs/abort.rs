@@ -2,9 +2,10 @@
 
 use common::id::JobId;
 use common::job::{JobKind, JobState};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;

@@ -8,7 +8,7 @@ use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobState, StepName};
 use common::node::Role;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use super::failure::job_failure;
 use super::run;
@@ -92,7 +92,7 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     let nodes = state.instance_nodes(None).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         let knows_release =
-            report.is_some_and(|one| one.report.protocol >= ProtocolVersion::SECOND);
+            report.is_some_and(|one| one.report.protocol.supports(Feature::ReleaseCommands));
         knows_release && suits(&node.node.description, spec)
     });
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
@@ -121,7 +121,7 @@ fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     let nodes = state.builder_nodes(&version.spec).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         application.serves.is_none()
-            || report.is_some_and(|one| one.report.protocol >= ProtocolVersion::FOURTH)
+            || report.is_some_and(|one| one.report.protocol.supports(Feature::MongoDb))
     });
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
@@ -233,7 +233,7 @@ impl Transition<'_> {
             }
         }
         if !is_release
-            && self.state.protocol >= ProtocolVersion::THIRD
+            && self.state.supports(Feature::Builders)
             && let Some(application) = self.application(application)
         {
             application.last_builder = Some(node);

@@ -3,7 +3,7 @@
 use common::api::VersionState;
 use common::id::{ApplicationId, JobId, VersionNumber};
 use common::job::{Job, JobFailure, JobKind, JobState, Step, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::limits::{JOBS_MAX, JOBS_PER_APPLICATION_MAX};
 use crate::records::applications::{Application, VersionTarget};
@@ -229,7 +229,7 @@ impl State {
     /// True for a job that starts a stopped application, or copies data. Its release stays current if it ends early.
     pub(crate) fn is_abortable_when_current(&self, record: &JobRecord) -> bool {
         let mut steps = record.job.steps.iter();
-        self.protocol >= ProtocolVersion::FOURTH
+        self.supports(Feature::Definitions)
             && (record.job.kind == JobKind::Start
                 || steps.any(|step| step.name == DATA_STEP && step.started.is_some()))
     }

@@ -12,7 +12,7 @@ use common::assignment::{AssignedBuild, AssignedRun};
 use common::id::{ApplicationId, InstanceTypeName, JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobFailure, JobKind, JobState, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::build::{can_build, outcome};
 use crate::action::Action;
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, TypeRef, Version, VersionTarget};
 use crate::records::jobs::{JobRecord, Run};
@@ -51,7 +51,7 @@ pub struct StartRun {
 
 impl LogCommand for StartRun {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::OneOffCommands)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -108,7 +108,7 @@ impl LogCommand for StartRun {
             && job.is_none_or(|job| job.job.kind != JobKind::Delete)
             && node.is_some_and(|node| {
                 node.takes_instances()
-                    || change.state.protocol >= ProtocolVersion::FOURTH && node.takes_commands()
+                    || change.state.supports(Feature::CommandsDuringDrains) && node.takes_commands()
             });
         if !exists {
             return Err(RejectionCode::NotOffered

@@ -15,7 +15,7 @@ use common::api::VersionState;
 use common::application::VersionSpec;
 use common::id::{ApplicationId, JobId};
 use common::job::{JobKind, JobState, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 
 use crate::action::Action;
 use crate::node_reports::NodeReports;
@@ -122,7 +122,7 @@ pub(crate) fn steps_of_deployment(
     promote: bool,
     protocol: ProtocolVersion,
 ) -> Vec<StepName> {
-    let has_idle_steps = protocol < ProtocolVersion::SECOND;
+    let has_idle_steps = !protocol.supports(Feature::ShortJobs);
     let mut steps = Vec::new();
     if has_idle_steps {
         steps.extend([StepName::Source, StepName::Manifest]);
@@ -153,7 +153,7 @@ pub(crate) fn with_services(
     protocol: ProtocolVersion,
     steps: &[StepName],
 ) -> Vec<StepName> {
-    let needs_services = protocol >= ProtocolVersion::SECOND
+    let needs_services = protocol.supports(Feature::Services)
         && version.state != VersionState::Running
         && version.credentials.is_none()
         && !version.spec.services.is_empty();
@@ -324,7 +324,7 @@ mod tests {
             instance_types: Vec::new(),
             services: Vec::new(),
         };
-        let short = steps_of_deployment(&spec, false, ProtocolVersion::SECOND);
+        let short = steps_of_deployment(&spec, false, ProtocolVersion::CURRENT);
         assert_eq!(short, STARTING_STEPS);
 
         spec.prepare = Some(PrepareSpec {
@@ -342,7 +342,7 @@ mod tests {
             extensions: Vec::new(),
             standby: false,
         }];
-        let full = steps_of_deployment(&spec, true, ProtocolVersion::SECOND);
+        let full = steps_of_deployment(&spec, true, ProtocolVersion::CURRENT);
         assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));
         assert!(full.ends_with(&[StepName::Retire]) && full.is_sorted());
     }

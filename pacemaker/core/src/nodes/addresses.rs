@@ -4,10 +4,11 @@ use std::net::IpAddr;
 
 use common::id::NodeId;
 use common::network;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::describe::unknown;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -23,7 +24,7 @@ pub struct SetPublicAddresses {
 
 impl LogCommand for SetPublicAddresses {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NETWORK)
+        Some(Feature::PublicAddresses)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use common::id::{ApplicationId, Generation, NodeId};
 use common::network::is_private;
 use common::node::{Node, NodeDescription, NodeState, Role};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::silence::refresh;
 use crate::limits::{NODE_DESCRIPTION_MAX_BYTES, NODES_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -201,8 +202,7 @@ impl Transition<'_> {
 
 /// The newest protocol feature that a description uses.
 pub(super) fn description_feature(description: &NodeDescription) -> Option<Feature> {
-    (!description.builds.is_default())
-        .then_some(Feature::third("the settings `builds` and `builds_only`"))
+    (!description.builds.is_default()).then_some(Feature::Builders)
 }
 
 /// Checks that a node's description is within the limits of the state.

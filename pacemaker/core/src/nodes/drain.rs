@@ -4,14 +4,14 @@ use common::id::NodeId;
 use common::instance::InstanceState;
 use common::job::StepName;
 use common::node::Role;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::describe::unknown;
 use super::silence::refresh;
 use crate::limits::REMOVED_NODES_KEPT;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -79,7 +79,7 @@ pub struct RemoveNode {
 
 impl LogCommand for RemoveNode {
     fn needs(&self) -> Option<Feature> {
-        self.loses_data.then_some(Feature::LOST_DATA)
+        self.loses_data.then_some(Feature::LostData)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -97,7 +97,7 @@ impl LogCommand for RemoveNode {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.node;
         change.state.check_removal(id, change.now())?;
-        if change.state.protocol >= ProtocolVersion::THIRD && !self.loses_data {
+        if change.state.supports(Feature::LostData) && !self.loses_data {
             change.state.check_only_copies(id)?;
         }
         change.remove_from_pairs(id);

@@ -13,12 +13,13 @@ use common::api::JOIN_TOKEN_TTL_MAX;
 use common::digest::Digest;
 use common::id::NodeId;
 use common::node::{NodeDescription, Role};
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::describe::{check_description, check_granted};
 use crate::limits::{JOIN_TOKEN_KEPT, JOIN_TOKENS_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::nodes::JoinGrant;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -34,7 +35,7 @@ pub struct CreateJoinToken {
     /// When it expires, in the log's time. With a `ttl`, this is the wall clock's time, for display.
     pub expires: Timestamp,
     /// How long it is valid from now on. If given, this is what counts, from
-    /// [`ProtocolVersion::SECOND`](common::protocol::ProtocolVersion::SECOND) on.
+    /// [`Feature::JoinTokenLifetime`] on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Span>,
 }
@@ -47,8 +48,7 @@ impl LogCommand for CreateJoinToken {
             expires: _,
             ttl,
         } = self;
-        ttl.is_some()
-            .then_some(Feature::second("join tokens with a lifetime"))
+        ttl.is_some().then_some(Feature::JoinTokenLifetime)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

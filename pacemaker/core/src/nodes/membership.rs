@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 
 use common::id::NodeId;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -124,7 +125,7 @@ pub struct RecordMemberRemoved {
 
 impl LogCommand for RecordMemberRemoved {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::RemovedMembers)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -10,7 +10,7 @@ use common::fetched_language::{FETCHED, FetchableLanguage};
 use common::id::NodeId;
 use common::manifest::runtime;
 use common::node::{NodeDescription, NodeState, Role};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, RejectionCode};
@@ -49,9 +49,7 @@ impl State {
             }
         }
         // `pm` concludes from this runtime which keys of a manifest the cluster accepts.
-        nodes.retain(|(plugin, ..), _| {
-            *plugin != runtime::IMAGE || self.protocol >= ProtocolVersion::THIRD
-        });
+        nodes.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || self.supports(Feature::Images));
         let views = nodes
             .into_iter()
             .map(|((plugin, _, version), nodes)| RuntimeView {
@@ -75,7 +73,7 @@ impl State {
 
     /// True if a node that takes work has this ability.
     #[must_use]
-    pub fn supports(&self, ability: Capability) -> bool {
+    pub fn has_capability(&self, ability: Capability) -> bool {
         self.nodes
             .values()
             .any(|node| node.takes_work() && has_ability(&node.node.description, ability))
@@ -113,7 +111,7 @@ impl State {
             return Ok(());
         }
         let mut spec = spec.clone();
-        if self.protocol >= ProtocolVersion::THIRD {
+        if self.supports(Feature::FetchedLanguages) {
             self.fetch_missing_languages(&mut spec);
         }
         check_offered(self, &spec)
@@ -184,9 +182,9 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     let mut needed = spec
         .build_capabilities()
         .chain(spec.instance_types.iter().filter_map(ability_for));
-    let Some(ability) = needed
-        .find(|ability| state.instance_nodes(None).next().is_some() && !state.supports(*ability))
-    else {
+    let Some(ability) = needed.find(|ability| {
+        state.instance_nodes(None).next().is_some() && !state.has_capability(*ability)
+    }) else {
         return Ok(());
     };
     let action = match ability {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use common::id::NodeId;
 use common::node::{Node, NodeState};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -21,7 +22,7 @@ pub struct ReadmitNode {
 
 impl LogCommand for ReadmitNode {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::LOST_DATA)
+        Some(Feature::LostData)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use common::id::NodeId;
 use common::node::Role;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::public_url::RouterPorts;
 use serde::{Deserialize, Serialize};
 
 use super::describe::unknown;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -26,7 +26,7 @@ pub struct RecordRouterPorts {
 
 impl LogCommand for RecordRouterPorts {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("taking the ports of URLs from the routers"))
+        Some(Feature::RouterPorts)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -49,7 +49,7 @@ impl RecordRouterPorts {
     #[must_use]
     pub fn is_news(&self, state: &State) -> bool {
         let node = state.nodes.get(&self.node);
-        state.protocol >= ProtocolVersion::THIRD
+        state.supports(Feature::RouterPorts)
             && node.is_some_and(|node| node.router_ports != Some(self.ports))
     }
 }

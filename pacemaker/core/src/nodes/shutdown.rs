@@ -3,9 +3,10 @@
 use common::id::NodeId;
 use common::instance::InstanceState;
 use common::node::{NodeState, Role};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::replication::StandbyPhase;
@@ -21,7 +22,7 @@ pub struct DrainForShutdown {
 
 impl LogCommand for DrainForShutdown {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::third("draining a machine that shuts down"))
+        Some(Feature::ShutdownDrains)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -3,10 +3,11 @@
 use common::application::VersionSpec;
 use common::id::NodeId;
 use common::manifest::service::server;
+use common::protocol::Feature;
 use common::software;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -22,7 +23,7 @@ pub struct RecordInstallation {
 
 impl LogCommand for RecordInstallation {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::fourth("installing software"))
+        Some(Feature::Software)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

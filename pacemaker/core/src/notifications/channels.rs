@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use common::api::notifications::{ChannelKind, ChannelView};
 use common::id::ChannelId;
 use common::node::Role;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CHANNELS_MAX, CHANNELS_PER_AUTHOR_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::notifications::{Channel, Heartbeat, MailServer, Notifications, Subscription};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
@@ -23,7 +24,7 @@ pub struct AddChannel(pub Subscription);
 
 impl LogCommand for AddChannel {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NOTIFICATIONS)
+        Some(Feature::Notifications)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -61,7 +62,7 @@ pub struct RemoveChannel(pub ChannelId);
 
 impl LogCommand for RemoveChannel {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NOTIFICATIONS)
+        Some(Feature::Notifications)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -91,7 +92,7 @@ pub struct SetMailServer(pub MailServer);
 
 impl LogCommand for SetMailServer {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NOTIFICATIONS)
+        Some(Feature::Notifications)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -115,7 +116,7 @@ pub struct SetHeartbeat(pub Option<Heartbeat>);
 
 impl LogCommand for SetHeartbeat {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::fourth("the heartbeat"))
+        Some(Feature::Heartbeat)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use common::api::notifications::Notification;
 use common::id::ChannelId;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Alert;
 use crate::limits::{INCIDENTS_MAX, MESSAGE_MAX_BYTES, OUTBOX_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::notifications::{Channel, Delivery, Incident};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -26,7 +27,7 @@ pub struct RecordIncidents {
 
 impl LogCommand for RecordIncidents {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NOTIFICATIONS)
+        Some(Feature::Notifications)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -57,7 +58,7 @@ pub struct RecordDelivery {
 
 impl LogCommand for RecordDelivery {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::NOTIFICATIONS)
+        Some(Feature::Notifications)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::assignment::RouterReport;
 use common::id::{InstanceId, NodeId};
 use common::instance::InstanceState;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use crate::node_reports::{NodeReport, NodeReports};
@@ -82,7 +82,7 @@ impl<'a> Reachability<'a> {
             match newest.filter(|report| report.at >= reports.elected) {
                 None => reach.is_incomplete = true,
                 // A router of an earlier protocol version cannot report this.
-                Some(report) if report.report.protocol < ProtocolVersion::SECOND => {}
+                Some(report) if !report.report.protocol.supports(Feature::Reachability) => {}
                 Some(report) => {
                     let results = &report.report.reached;
                     reach.routers.insert(router.node.id, results);
@@ -141,7 +141,7 @@ impl<'a> Reachability<'a> {
 
     /// What routers report about an instance. None if they should not connect to it.
     pub(crate) fn unreachability(&self, state: &State, instance: &Instance) -> Option<Unreachable> {
-        if state.protocol < ProtocolVersion::SECOND || state.is_asleep(instance) {
+        if !state.supports(Feature::Reachability) || state.is_asleep(instance) {
             return None;
         }
         // The reason for its removal is still relevant while its last requests finish.
@@ -305,7 +305,7 @@ impl State {
         });
         // A router of the first protocol version cannot be asked.
         let reports = reports
-            .filter(|report| report.is_none_or(|one| one.protocol >= ProtocolVersion::SECOND));
+            .filter(|report| report.is_none_or(|one| one.protocol.supports(Feature::Reachability)));
         let results: Vec<bool> = reports
             .map(|report| report.is_some_and(|one| one.reached.get(&replacement.id) == Some(&true)))
             .collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::job::JobKind;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::settings::{Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use super::required::missing_settings;
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
 use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings};
@@ -36,7 +36,7 @@ pub struct ChangeSettings {
 
 impl LogCommand for ChangeSettings {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Settings)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -87,7 +87,7 @@ impl LogCommand for ChangeSettings {
             return Ok(Outcome::Done);
         };
         self.check_types(version)?;
-        if state.protocol >= ProtocolVersion::FOURTH {
+        if state.supports(Feature::RequiredSettings) {
             check_still_set(version, &settings)?;
         }
         let version = Version {

@@ -8,7 +8,7 @@ use common::application::InstanceTypeSpec;
 use common::application::image::Readiness;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::job::StepName;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::state::State;
@@ -22,7 +22,7 @@ impl State {
         next: &Version,
     ) -> BTreeSet<InstanceTypeName> {
         let is_restart = next.is_restart();
-        if self.protocol < ProtocolVersion::FOURTH
+        if !self.supports(Feature::UntouchedTypes)
             || is_restart
             || !next.has_surroundings_of(current)
         {

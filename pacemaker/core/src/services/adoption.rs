@@ -2,9 +2,10 @@
 //! state. The leader reads the whole object, to learn its size and digest.
 
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupLocation, BackupOrder, UnknownObject};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -23,7 +24,7 @@ pub struct AdoptBackup {
 
 impl LogCommand for AdoptBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::OBJECTS)
+        Some(Feature::BucketObjects)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -2,7 +2,7 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::POSTGRES;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use super::archives::{bytes_on_pacemakers, exceeds_limits};
@@ -53,7 +53,7 @@ impl State {
         let mut services = owner.into_iter().flat_map(|owner| &owner.services);
         let spec = services.find(|one| one.name == *service);
         let kind = spec.and_then(|spec| self.kind_of(application, spec));
-        self.protocol >= ProtocolVersion::THIRD
+        self.supports(Feature::Archives)
             && self.server_of(application, service).is_some()
             && kind.is_some_and(|kind| kind.as_str() == POSTGRES)
     }

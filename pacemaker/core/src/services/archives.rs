@@ -7,19 +7,18 @@
 //! stored like backups, and are deleted like them once they belong to no chain.
 
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::archives::{Archive, Chain, LogHead};
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
-
-pub(super) const FEATURE: Feature = Feature::third("point-in-time recovery");
 
 /// Records what the leader has archived or found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,9 +72,9 @@ impl LogCommand for RecordArchive {
             ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_)
         );
         Some(if is_new {
-            Feature::fourth("the index of an archive")
+            Feature::ArchiveIndex
         } else {
-            FEATURE
+            Feature::Archives
         })
     }
 

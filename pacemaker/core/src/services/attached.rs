@@ -3,6 +3,7 @@
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, ApplicationName, ServiceName, VersionNumber, WorkspaceStub};
 use common::manifest::service::ATTACHED;
+use common::protocol::Feature;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use super::backups::check_service;
 use super::renewal::current;
 use crate::applications::check_idle;
 use crate::limits::APPLICATIONS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::ServiceReference;
@@ -31,7 +32,7 @@ pub struct AddService {
 
 impl LogCommand for AddService {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Services)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -107,7 +108,7 @@ pub struct AttachService {
 
 impl LogCommand for AttachService {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Services)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

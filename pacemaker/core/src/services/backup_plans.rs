@@ -5,13 +5,13 @@ use common::api::services::{BackupPlan, BackupView, CopyView};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ATTACHED, BUCKET, PARAMETERS, PROGRAM, server};
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
 use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -31,7 +31,7 @@ pub struct PlanBackups {
 
 impl LogCommand for PlanBackups {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Backups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -57,7 +57,7 @@ impl LogCommand for PlanBackups {
         let protocol = change.state.protocol;
         if let Some(backups) = change.backups(self.application, &self.service) {
             backups.plan = self.plan;
-            backups.is_off = self.plan.is_none() && protocol >= ProtocolVersion::THIRD;
+            backups.is_off = self.plan.is_none() && protocol.supports(Feature::NightlyBackups);
             backups.prune(protocol);
         }
         Ok(Outcome::Done)
@@ -104,7 +104,7 @@ impl Backups {
                 let same = occasions.iter().filter(|one| **one == occasion);
                 return same.count() <= BACKUPS_PER_OCCASION_MAX;
             }
-            let is_requested = backup.by.is_some() && protocol >= ProtocolVersion::THIRD;
+            let is_requested = backup.by.is_some() && protocol.supports(Feature::NightlyBackups);
             let (count, limit) = match is_requested {
                 _ if backup.expires.is_some() => return true,
                 _ if backup.set.is_some_and(|set| set.is_for_cluster) => {

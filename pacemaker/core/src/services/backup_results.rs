@@ -4,13 +4,13 @@ use common::api::backups::BackupReason;
 use common::api::services::{EndedOrder, OrderView, RestoredData};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::ProtocolVersion;
+use common::protocol::{Feature, ProtocolVersion};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{
     Backup, BackupLocation, BackupOrder, BackupReadInfo, Backups, OrderStage,
 };
@@ -43,11 +43,11 @@ impl LogCommand for RecordBackup {
         let is_next_to_live = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
         let is_new = is_next_to_live || self.restored_size.is_some();
         Some(if self.reading.is_some() {
-            Feature::DATA_JOBS
+            Feature::DataJobs
         } else if is_new {
-            Feature::REPLACED_DATA
+            Feature::ReplacedData
         } else {
-            Feature::SECOND
+            Feature::Backups
         })
     }
 
@@ -70,7 +70,7 @@ impl LogCommand for RecordBackup {
             change.state.record_object(location);
         }
         if let Some(moves) = moves {
-            if change.state.protocol >= ProtocolVersion::FOURTH
+            if change.state.supports(Feature::LiveMoves)
                 && self.outcome.is_ok()
                 && !change.state.is_node(moves.to)
             {
@@ -87,7 +87,7 @@ impl LogCommand for RecordBackup {
             return Ok(Outcome::Done);
         };
         backups.end_order(self, now, protocol);
-        if protocol >= ProtocolVersion::FOURTH && restores {
+        if protocol.supports(Feature::DataJobs) && restores {
             self.end_restore(change, &wanted);
         }
         if let (Some(BackupReason::Deletion), Err(reason)) = (occasion, &self.outcome) {
@@ -163,21 +163,21 @@ impl Backups {
     /// Records the outcome of the present order.
     fn end_order(&mut self, result: &RecordBackup, now: Timestamp, protocol: ProtocolVersion) {
         let wanted = self.wanted.take().unwrap_or_default();
-        let has_protocol_3 = protocol >= ProtocolVersion::THIRD;
+        let keeps_replaced = protocol.supports(Feature::ReplacedData);
         let failure = result.outcome.as_ref().err();
         let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
-        if has_protocol_3 && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
+        if keeps_replaced && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
             self.failure = failure.clone().map(|reason| (now, reason));
         }
         self.ended = Some(EndedOrder {
             order: result.order,
             at: now,
             failure,
-            task: has_protocol_3.then(|| wanted.task()),
+            task: keeps_replaced.then(|| wanted.task()),
             restored: wanted
                 .restore
                 .as_ref()
-                .filter(|_| protocol >= ProtocolVersion::FOURTH && result.outcome.is_ok())
+                .filter(|_| protocol.supports(Feature::DataJobs) && result.outcome.is_ok())
                 .map(|source| RestoredData {
                     backup: (source.place != BackupLocation::Archive).then_some(source.number),
                     at: source.data_time(),
@@ -199,7 +199,7 @@ impl Backups {
         let backup = Backup {
             by: wanted.by,
             restored_size: result.restored_size,
-            expires: (is_temporary && has_protocol_3).then(|| now.after(REPLACED_DATA_KEPT)),
+            expires: (is_temporary && keeps_replaced).then(|| now.after(REPLACED_DATA_KEPT)),
             occasion: wanted.occasion,
             copy: wanted.copy,
             reading: result.reading.clone().map(Box::new),

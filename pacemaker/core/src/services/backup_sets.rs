@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use common::api::backups::BackupSet;
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupOrder, LastSet, OrderStage};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -36,7 +37,7 @@ pub struct RestoreSet {
 
 impl LogCommand for BackUpSet {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::DATA_JOBS)
+        Some(Feature::DataJobs)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -94,7 +95,7 @@ impl LogCommand for BackUpSet {
 
 impl LogCommand for RestoreSet {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::DATA_JOBS)
+        Some(Feature::DataJobs)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -14,10 +14,10 @@ use common::api::services::OrderView;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::job::JobKind;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, BackupOrder};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
@@ -68,11 +68,11 @@ impl LogCommand for OrderBackup {
         let is_import = matches!(self.task, BackupTask::Import(_));
         let is_new = is_import || self.of.is_some();
         Some(if matches!(self.task, BackupTask::MakeFor(_)) {
-            Feature::TEMPORARY_BACKUPS
+            Feature::TemporaryBackups
         } else if is_new {
-            Feature::REPLACED_DATA
+            Feature::ReplacedData
         } else {
-            Feature::SECOND
+            Feature::Backups
         })
     }
 
@@ -168,8 +168,8 @@ impl Transition<'_> {
     ) {
         let by = self.by.clone();
         // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
-        let has_protocol_3 = self.state.protocol >= ProtocolVersion::THIRD;
-        let minimum = if has_protocol_3 { self.now().0 } else { 0 };
+        let keeps_replaced = self.state.supports(Feature::ReplacedData);
+        let minimum = if keeps_replaced { self.now().0 } else { 0 };
         let kind = match order.task() {
             OrderView::BackUp => JobKind::Backup,
             OrderView::Restore => JobKind::Restore,
@@ -256,7 +256,7 @@ impl State {
     ) -> Result<(), Rejection> {
         let silent = self
             .silent_machine(application, service)
-            .filter(|_| self.protocol >= ProtocolVersion::FOURTH);
+            .filter(|_| self.supports(Feature::DataJobs));
         if let Some(reason) = silent {
             return Err(RejectionCode::NotOffered.with(reason));
         }

@@ -9,10 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupLocation, Bucket, Buckets};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -54,11 +54,11 @@ impl LogCommand for KeepBackups {
                 .as_ref()
                 .is_some_and(|bucket| bucket.keeps_versions)
             {
-                Feature::fourth("noting that a bucket keeps versions")
+                Feature::BucketVersions
             } else if self.same.is_empty() {
-                Feature::SECOND
+                Feature::Backups
             } else {
-                Feature::third("changing the address of a bucket")
+                Feature::BucketAddresses
             },
         )
     }
@@ -109,7 +109,7 @@ impl LogCommand for KeepBackups {
 
 impl LogCommand for RecordRemovedObjects {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::OBJECTS)
+        Some(Feature::BucketObjects)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -182,14 +182,14 @@ impl State {
             return false;
         };
         let is_known = self.buckets.known.contains_key(number);
-        if !is_known || self.protocol < ProtocolVersion::THIRD {
+        if !is_known || !self.supports(Feature::BucketObjects) {
             return false;
         }
         let recorded = self.buckets.objects.entry(*number).or_default();
         recorded.insert(key.clone())
     }
 
-    /// Records the objects of all backups. Before [`ProtocolVersion::THIRD`], they were not recorded.
+    /// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.
     pub(crate) fn record_objects_of_backups(&mut self) {
         let locations: Vec<BackupLocation> =
             self.backups().map(|backup| backup.place.clone()).collect();

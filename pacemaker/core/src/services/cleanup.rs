@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, ApplicationName, Generation, NodeId, ServiceName, VersionNumber};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
 use crate::applications::check_idle;
 use crate::instances::has_no_process;
 use crate::limits::DELETED_APPLICATIONS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Rotation;
@@ -95,7 +96,7 @@ impl DeleteService {
 
 impl LogCommand for DeleteService {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Services)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -142,8 +143,8 @@ impl LogCommand for DeleteService {
 impl LogCommand for RecordCleanup {
     fn needs(&self) -> Option<Feature> {
         Some(match self.task {
-            CleanupKind::Discard(_) => Feature::REPLACED_DATA,
-            CleanupKind::Retire(_) | CleanupKind::Remove => Feature::SECOND,
+            CleanupKind::Discard(_) => Feature::ReplacedData,
+            CleanupKind::Retire(_) | CleanupKind::Remove => Feature::Services,
         })
     }
 

@@ -5,10 +5,11 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ExportedData, exported_data, runs_in_image};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::COPIES_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -29,7 +30,7 @@ pub struct CopyBackup {
 
 impl LogCommand for CopyBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::TEMPORARY_BACKUPS)
+        Some(Feature::TemporaryBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

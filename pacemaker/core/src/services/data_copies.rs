@@ -9,7 +9,7 @@ use common::api::data_copies::{CopyKind, DataCopy};
 use common::assignment::PackageReference;
 use common::id::{NodeId, ServiceName};
 use common::node::Role;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation};
@@ -69,8 +69,8 @@ impl State {
         application: &Application,
         service: &ServiceName,
     ) -> Result<Backup, Rejection> {
-        let is_lost = self.protocol >= ProtocolVersion::FOURTH
-            && self.lost_directory(application, service).is_some();
+        let is_lost =
+            self.supports(Feature::DataJobs) && self.lost_directory(application, service).is_some();
         let best = self
             .copies_of(application, service)
             .into_iter()

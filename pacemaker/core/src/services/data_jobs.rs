@@ -7,7 +7,7 @@ use common::api::backups::BackupReason;
 use common::api::services::OrderView;
 use common::id::{ApplicationId, JobId, NodeId, ServiceName};
 use common::job::{JobFailure, JobKind, JobState, StepName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use super::backup_results::RecordBackup;
 use super::backups::DueBackup;
@@ -150,8 +150,7 @@ impl Transition<'_> {
                 service.clone(),
             ))
         };
-        let Some((target, service)) =
-            subject().filter(|_| self.state.protocol >= ProtocolVersion::FOURTH)
+        let Some((target, service)) = subject().filter(|_| self.state.supports(Feature::DataJobs))
         else {
             return;
         };

@@ -1,7 +1,7 @@
 //! The nodes that files can go to, and the files that a drain moves there.
 
 use common::id::{ApplicationId, NodeId};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use super::moves::MoveFiles;
 use crate::nodes::suits;
@@ -58,7 +58,7 @@ impl State {
     pub fn drained_node_of(&self, owner: &Application) -> Option<NodeId> {
         owner.data_node.filter(|node| {
             self.is_being_emptied(*node)
-                && self.protocol >= ProtocolVersion::FOURTH
+                && self.supports(Feature::LiveMoves)
                 && owner.replication.is_none()
                 && self.node_of_steady_files(owner).is_some()
         })

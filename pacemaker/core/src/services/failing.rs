@@ -4,7 +4,7 @@ use common::api::backups::FileConsistency;
 use common::api::services::{BackupPlan, FailingBackup};
 use common::application::image::VOLUMES;
 use common::id::ApplicationId;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use common::workspace::DEFAULT_WORKSPACE;
 
@@ -60,7 +60,7 @@ impl State {
 
     /// The services that should have backups, but none that a test has restored. Failures are reported on their own.
     fn unproven_backups(&self, application: &Application, now: Timestamp) -> Vec<String> {
-        let is_tested = self.protocol >= ProtocolVersion::THIRD && application.current.is_some();
+        let is_tested = self.supports(Feature::TemporaryBackups) && application.current.is_some();
         let services = application.services.iter().filter(|_| is_tested);
         let unproven = services.filter_map(|service| {
             let name = &service.name;

@@ -11,11 +11,12 @@ pub(crate) mod takeover;
 
 use common::assignment::copy_directory;
 use common::id::{ApplicationId, NodeId};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::replication::{FileStandby, NodeCopy};
@@ -45,7 +46,7 @@ pub enum FileStandbyStep {
 
 impl LogCommand for StepFileStandby {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::FILE_STANDBY)
+        Some(Feature::FileStandby)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -9,12 +9,12 @@
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
 use common::job::{JobFailure, JobKind};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder, Backups, FinalBackup};
 use crate::records::jobs::FINAL_BACKUP_STEP;
@@ -29,7 +29,7 @@ pub struct ExpireFinalBackups {}
 
 impl LogCommand for ExpireFinalBackups {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::TEMPORARY_BACKUPS)
+        Some(Feature::TemporaryBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -59,7 +59,7 @@ impl State {
     /// True if a service is backed up before it is deleted.
     #[must_use]
     pub fn needs_final_backup(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        self.protocol >= ProtocolVersion::THIRD && self.can_back_up(application, service)
+        self.supports(Feature::TemporaryBackups) && self.can_back_up(application, service)
     }
 
     /// The services that are backed up before their application is deleted.
@@ -172,7 +172,7 @@ impl Transition<'_> {
     ) {
         let (now, state) = (self.now(), &*self.state);
         let application = state.applications.get(&id);
-        let Some(application) = application.filter(|_| state.protocol >= ProtocolVersion::THIRD)
+        let Some(application) = application.filter(|_| state.supports(Feature::TemporaryBackups))
         else {
             return;
         };

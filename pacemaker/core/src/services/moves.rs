@@ -12,7 +12,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::job::JobKind;
 use common::manifest::service::servers;
 use common::node::Role;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::backup_results::RecordBackup;
@@ -20,7 +20,7 @@ use super::backups::check_service;
 use crate::applications::{check_busy, check_idle};
 use crate::instances::{Level, has_no_process, has_reached, keeps_failing};
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::{Backup, BackupOrder};
 use crate::records::instances::{Exposure, Instance};
@@ -54,7 +54,7 @@ pub struct MoveFiles {
 
 impl LogCommand for MoveFiles {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Backups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -210,7 +210,7 @@ impl State {
         application: &Application,
         server: &Application,
     ) -> Result<(), Rejection> {
-        let is_stuck = self.protocol >= ProtocolVersion::FOURTH
+        let is_stuck = self.supports(Feature::LiveMoves)
             && server.id != application.id
             && application
                 .data_node
@@ -331,9 +331,9 @@ impl RecordBackup {
     pub(super) fn record_move(&self, change: &mut Transition<'_>, moves: Move) {
         let now = change.now();
         let id = self.application;
-        let must_run = change.state.protocol >= ProtocolVersion::THIRD && !moves.has_arrived;
+        let must_run = change.state.supports(Feature::ReplacedData) && !moves.has_arrived;
         if must_run && matches!(self.outcome, Ok(None)) {
-            if change.state.protocol >= ProtocolVersion::FOURTH {
+            if change.state.supports(Feature::LiveMoves) {
                 change.record_arrival(id, moves);
                 change.rebind_files(id, moves.to, |wanted| wanted.stage = None);
             }
@@ -369,13 +369,13 @@ impl RecordBackup {
             Err(_) if stays || moves.is_takeover => {}
             Err(_) => {
                 change.rebind_files(id, moves.from, |_| {});
-                if moves.has_arrived && change.state.protocol >= ProtocolVersion::FOURTH {
+                if moves.has_arrived && change.state.supports(Feature::LiveMoves) {
                     change.return_to_drained(id, moves.from);
                 }
             }
         }
         let is_packed = matches!(self.outcome, Ok(Some(_)));
-        let has_protocol_3 = change.state.protocol >= ProtocolVersion::THIRD;
+        let keeps_replaced = change.state.supports(Feature::ReplacedData);
         if let Some(application) = change.application(id).filter(|_| !is_packed) {
             application
                 .backups
@@ -392,7 +392,7 @@ impl RecordBackup {
                     let reason = truncate(reason, MESSAGE_MAX_BYTES);
                     reason + revert_message.as_deref().unwrap_or_default()
                 }),
-                task: has_protocol_3.then_some(OrderView::Move),
+                task: keeps_replaced.then_some(OrderView::Move),
                 restored: None,
             });
         }
@@ -401,10 +401,7 @@ impl RecordBackup {
 
 impl Transition<'_> {
     pub(super) fn order_move(&mut self, id: ApplicationId, service: &ServiceName, moves: Move) {
-        let (by, has_one_pass) = (
-            self.by.clone(),
-            self.state.protocol < ProtocolVersion::FOURTH,
-        );
+        let (by, has_one_pass) = (self.by.clone(), !self.state.supports(Feature::LiveMoves));
         if let Some(owner) = self.application(id) {
             owner.is_held = has_one_pass;
             let backups = owner.backups.entry(service.clone()).or_default();

@@ -6,7 +6,7 @@ use common::api::services::BackupPlan;
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ExportedData, exported_data};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use super::replaced::DeleteBackup;
@@ -101,7 +101,7 @@ impl State {
     ) -> Option<BackupPlan> {
         let backups = application.backups.get(service);
         let kind = self.kind_by_name(application, service);
-        let has_nightly = self.protocol >= ProtocolVersion::THIRD
+        let has_nightly = self.supports(Feature::NightlyBackups)
             && kind.is_some_and(|kind| exported_data(kind.as_str()) != ExportedData::All)
             && self.check_backed_up(application, service).is_ok();
         if has_nightly {

@@ -7,11 +7,12 @@ use common::job::{JobKind, StepName};
 use common::manifest::service::{
     self, ATTACHED, KINDS, PROGRAM, Server, runs_in_image, server, serverless, servers,
 };
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Source;
 use crate::limits::OFFERS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -42,8 +43,8 @@ pub struct ChangeOffer {
 impl LogCommand for ChangeOffer {
     fn needs(&self) -> Option<Feature> {
         match self.offer.as_ref().and_then(|offer| offer.storage.as_ref()) {
-            Some(_) => Some(Feature::third("offers of shared storage")),
-            None => Some(Feature::SECOND),
+            Some(_) => Some(Feature::SharedStorage),
+            None => Some(Feature::Offers),
         }
     }
 

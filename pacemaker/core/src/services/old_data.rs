@@ -6,11 +6,11 @@
 
 use common::api::upgrades::UpgradeView;
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::upgrades::UPGRADES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -36,7 +36,7 @@ pub struct RecordOldDataDeleted {
 
 impl LogCommand for DeleteOldData {
     fn needs(&self) -> Option<Feature> {
-        Some(UPGRADES)
+        Some(Feature::ServerUpgrades)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -62,7 +62,7 @@ impl LogCommand for DeleteOldData {
 
 impl LogCommand for RecordOldDataDeleted {
     fn needs(&self) -> Option<Feature> {
-        Some(UPGRADES)
+        Some(Feature::ServerUpgrades)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

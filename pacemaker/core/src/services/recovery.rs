@@ -10,15 +10,14 @@ use common::api::recovery::{ArchiveView, RecoveryView, RecoveryWindow};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::job::JobKind;
 use common::manifest::service::{POSTGRES, server};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::archive_plans::ArchiveGoal;
-use super::archives::FEATURE;
 use super::backups::check_service;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -48,7 +47,7 @@ pub struct RecordRecovery {
 
 impl LogCommand for OrderRecovery {
     fn needs(&self) -> Option<Feature> {
-        Some(FEATURE)
+        Some(Feature::Archives)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -105,7 +104,7 @@ impl LogCommand for OrderRecovery {
 
 impl LogCommand for RecordRecovery {
     fn needs(&self) -> Option<Feature> {
-        Some(FEATURE)
+        Some(Feature::Archives)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -194,7 +193,7 @@ impl State {
             last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
         }
         let reason = match goal {
-            None if self.protocol < ProtocolVersion::THIRD => "upgrade all pacemakers first",
+            None if !self.supports(Feature::Archives) => "upgrade all pacemakers first",
             None if owner.borrowed.contains_key(service) => {
                 "recover it in the application that it belongs to"
             }

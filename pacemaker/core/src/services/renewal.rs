@@ -10,6 +10,7 @@ use common::credentials::FORWARDED;
 use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
 use common::job::{JobKind, StepName};
 use common::manifest::service::{PROGRAM, runs_in_image};
+use common::protocol::Feature;
 use common::replication::fails_over;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,7 @@ use super::backups::check_service;
 use super::{ServerState, Source};
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::has_ability;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -38,7 +39,7 @@ pub struct RenewServices {
 
 impl LogCommand for RenewServices {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Services)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

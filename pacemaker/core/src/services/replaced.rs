@@ -6,11 +6,12 @@
 //! Nothing is deleted from a server before the state records the deletion.
 
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{BackupLocation, BackupOrder};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -29,7 +30,7 @@ pub struct DeleteBackup {
 
 impl LogCommand for DeleteBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::REPLACED_DATA)
+        Some(Feature::ReplacedData)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

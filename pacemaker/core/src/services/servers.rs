@@ -22,7 +22,7 @@ use common::instance::InstanceState;
 use common::job::JobKind;
 use common::manifest::runtime::LATEST;
 use common::manifest::service::{ATTACHED, FILESYSTEM, Server, runs_in_image, server, serverless};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::secret::Hidden;
 use common::settings::VariableName;
 use common::time::Span;
@@ -35,7 +35,7 @@ use crate::applications::deploy::Deploy;
 use crate::jobs::abort::AbortJob;
 use crate::jobs::steps_of_deployment;
 use crate::limits::APPLICATIONS_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -119,8 +119,8 @@ pub struct RemoveServer {
 impl LogCommand for MakeServer {
     fn needs(&self) -> Option<Feature> {
         Some(match self.image {
-            Some(_) => Feature::fourth("MongoDB"),
-            None => Feature::SECOND,
+            Some(_) => Feature::MongoDb,
+            None => Feature::Services,
         })
     }
 
@@ -197,7 +197,7 @@ impl LogCommand for MakeServer {
 
 impl LogCommand for RemoveServer {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Services)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -322,8 +322,7 @@ impl State {
 
     /// True if some node has the programs of a server.
     pub(crate) fn can_run(&self, server: &Server) -> bool {
-        let is_supported =
-            !runs_in_image(server.shared) || self.protocol >= ProtocolVersion::FOURTH;
+        let is_supported = !runs_in_image(server.shared) || self.supports(Feature::MongoDb);
         let mut nodes = self.nodes.values();
         is_supported
             && nodes.any(|node| {

@@ -18,14 +18,14 @@ use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, InstanceId, NodeId, ServiceName};
 use common::instance::InstanceGoal;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 
 use super::backups::check_service;
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
@@ -35,8 +35,6 @@ use crate::text::truncate;
 use crate::transition::Transition;
 
 pub use self::decision::{Instruction, ServerNodeReports};
-
-const STANDBY: Feature = Feature::third("the standby of a database");
 
 /// Adds or removes the standby of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +85,7 @@ pub enum ReplicationStep {
 
 impl LogCommand for SetStandby {
     fn needs(&self) -> Option<Feature> {
-        Some(STANDBY)
+        Some(Feature::DatabaseStandby)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -110,7 +108,7 @@ impl LogCommand for SetStandby {
             return Err(RejectionCode::Invalid.with(reason));
         }
         if !state.has_archive(owner.id, service) {
-            if state.protocol < ProtocolVersion::FOURTH {
+            if !state.supports(Feature::FileStandby) {
                 let reason = format!(
                     "`{service}` cannot have a standby until all pacemakers are upgraded, because it is not a PostgreSQL"
                 );
@@ -125,7 +123,7 @@ impl LogCommand for SetStandby {
 
 impl LogCommand for StepReplication {
     fn needs(&self) -> Option<Feature> {
-        Some(STANDBY)
+        Some(Feature::DatabaseStandby)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -296,7 +294,7 @@ impl Transition<'_> {
         };
         if state.has_archive(id, service) {
             self.want_standby(owner.id, is_wanted);
-        } else if state.protocol >= ProtocolVersion::FOURTH && owner.outgoing_move().is_none() {
+        } else if state.supports(Feature::FileStandby) && owner.outgoing_move().is_none() {
             self.want_file_standby(owner.id, is_wanted);
         }
     }
@@ -471,7 +469,7 @@ impl Transition<'_> {
 impl State {
     /// True for a managed server whose clients need no gate.
     pub(crate) fn is_reached_directly(&self, server: &Application) -> bool {
-        self.protocol >= ProtocolVersion::FOURTH
+        self.supports(Feature::DirectConnections)
             && server.replication.is_none()
             && server
                 .serves
@@ -486,7 +484,7 @@ impl State {
         let owner = self
             .applications
             .get(&application)
-            .filter(|one| one.job.is_some() && self.protocol >= ProtocolVersion::FOURTH)
+            .filter(|one| one.job.is_some() && self.supports(Feature::DataJobs))
             .filter(|_| self.has_archive(application, service));
         let mut versions = owner
             .into_iter()

@@ -8,11 +8,12 @@
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::backups::DueBackup;
 use crate::instances::is_type_settled;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::backups::OrderStage;
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -47,7 +48,7 @@ impl RecordLoaded {
 
 impl LogCommand for RecordLoaded {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::DATA_JOBS)
+        Some(Feature::DataJobs)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

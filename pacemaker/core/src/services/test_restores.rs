@@ -7,12 +7,12 @@
 use common::api::backups::{TestDepth, TestRestore};
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::database;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MESSAGE_MAX_BYTES;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -55,7 +55,7 @@ pub struct RecordTestRestore {
 
 impl LogCommand for RecordTestRestore {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::TEMPORARY_BACKUPS)
+        Some(Feature::TemporaryBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -81,7 +81,7 @@ impl LogCommand for RecordTestRestore {
                 backups.proven = Some(test.clone());
             }
             backups.tested = Some(test);
-            backups.prune(ProtocolVersion::THIRD);
+            backups.prune(Feature::TemporaryBackups.since());
         }
         Ok(Outcome::Done)
     }
@@ -136,7 +136,7 @@ impl State {
     /// The backups that should be tested now.
     #[must_use]
     pub fn due_tests(&self, now: Timestamp) -> Vec<DueTest> {
-        if self.protocol < ProtocolVersion::THIRD {
+        if !self.supports(Feature::TemporaryBackups) {
             return Vec::new();
         }
         let due = self

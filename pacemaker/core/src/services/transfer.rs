@@ -1,9 +1,10 @@
 //! Exports from a service and imports into it, which pass by the log.
 
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -21,7 +22,7 @@ pub struct RecordTransfer {
 
 impl LogCommand for RecordTransfer {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Backups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -11,12 +11,13 @@ use common::api::services::EndedOrder;
 use common::api::upgrades::UpgradeView;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::server;
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::backups::{BackupTask, OrderBackup, check_service};
 use crate::applications::check_busy;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
@@ -25,8 +26,6 @@ use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeSte
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
-
-pub(super) const UPGRADES: Feature = Feature::third("upgrading a managed server");
 
 /// Upgrades the managed server of a service, or goes back to the data that the last upgrade replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +66,7 @@ pub enum UpgradeOutcome {
 
 impl LogCommand for UpgradeServer {
     fn needs(&self) -> Option<Feature> {
-        Some(UPGRADES)
+        Some(Feature::ServerUpgrades)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -120,7 +119,7 @@ impl LogCommand for UpgradeServer {
 
 impl LogCommand for RecordUpgrade {
     fn needs(&self) -> Option<Feature> {
-        Some(UPGRADES)
+        Some(Feature::ServerUpgrades)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

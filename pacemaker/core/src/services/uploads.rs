@@ -3,10 +3,11 @@
 use common::api::backups::BackupReason;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REPLACED_DATA_KEPT;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -29,7 +30,7 @@ pub struct AddUpload {
 
 impl LogCommand for AddUpload {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::TEMPORARY_BACKUPS)
+        Some(Feature::TemporaryBackups)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{ApplicationId, Generation, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
 use common::job::{JobKind, JobState};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::routing_table::Route;
 
 use crate::limits::{JOBS_PER_APPLICATION_MAX, ONCE_KEYS_MAX, VERSIONS_PER_APPLICATION_MAX};
@@ -60,7 +60,7 @@ impl State {
         }
         for (number, key) in self.needed_objects() {
             let recorded = self.buckets.objects.get(&number);
-            if self.protocol >= ProtocolVersion::THIRD
+            if self.supports(Feature::BucketObjects)
                 && !recorded.is_some_and(|all| all.contains(key))
             {
                 violations.push(format!("backup {key} of bucket {number} is not recorded"));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{ApplicationId, Generation, NodeId};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::routing_table::Route;
 
 use super::{InstanceBefore, Transition};
@@ -17,7 +17,7 @@ impl Transition<'_> {
             self.settle(application);
             self.end_resuming(application);
             // A copy of data ends when the application has resumed.
-            if self.state.protocol >= ProtocolVersion::FOURTH {
+            if self.state.supports(Feature::DataJobs) {
                 self.settle(application);
             }
         }
@@ -40,7 +40,7 @@ impl Transition<'_> {
     /// Marks the packages of changed applications as used.
     fn mark_used_packages(&mut self) {
         let state = &mut *self.state;
-        if state.protocol < ProtocolVersion::THIRD {
+        if !state.supports(Feature::PackageCleanup) {
             return;
         }
         for application in self

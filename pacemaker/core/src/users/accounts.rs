@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::digest::Digest;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::{Span, Timestamp};
 use common::user::UserName;
@@ -12,7 +13,7 @@ use super::administrators::Administrator;
 use super::rights::Rights;
 use super::tokens::ADMINISTRATOR;
 use crate::limits::{GRANTS_MAX, GROUPS_MAX, USERS_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{Grant, Invitation, Provider, Scope, User, Users};
 use crate::state::State;
@@ -42,7 +43,7 @@ pub struct InviteUser {
 
 impl LogCommand for InviteUser {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -90,7 +91,7 @@ pub struct RemoveUser {
 
 impl LogCommand for RemoveUser {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -157,7 +158,7 @@ pub struct SetRole {
 
 impl LogCommand for SetRole {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -245,7 +246,7 @@ pub struct SetProvider {
 
 impl LogCommand for SetProvider {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -1,6 +1,6 @@
 //! The rights of a user or a token.
 
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::rights::UserRole;
 
 use crate::records::users::{Grant, Scope};
@@ -67,7 +67,7 @@ impl State {
     pub fn allows(&self, rights: &Rights, role: UserRole, scope: Scope) -> bool {
         // Roles for an application also apply to its previews.
         let original = match scope {
-            Scope::Application(id) if self.protocol >= ProtocolVersion::FOURTH => self
+            Scope::Application(id) if self.supports(Feature::Previews) => self
                 .applications
                 .get(&id)
                 .and_then(|one| self.preview_source(one)),

@@ -2,17 +2,16 @@
 //! module makes sure that each code works once in the whole cluster.
 
 use common::id::TokenId;
+use common::protocol::Feature;
 use common::secret::Secret;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::users::{SecondFactor, User};
 use crate::state::State;
 use crate::transition::Transition;
-
-const SECOND_FACTOR: Feature = Feature::third("two-factor authentication");
 
 /// Sets up or removes the second factor of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +31,7 @@ impl LogCommand for SetSecondFactor {
         Some(
             self.factor
                 .as_ref()
-                .map_or(SECOND_FACTOR, SecondFactor::feature),
+                .map_or(Feature::SecondFactor, SecondFactor::feature),
         )
     }
 
@@ -67,9 +66,9 @@ impl LogCommand for SetSecondFactor {
 impl SecondFactor {
     pub(super) const fn feature(&self) -> Feature {
         if self.recovery.is_empty() {
-            SECOND_FACTOR
+            Feature::SecondFactor
         } else {
-            Feature::fourth("recovery codes")
+            Feature::RecoveryCodes
         }
     }
 }

@@ -6,13 +6,14 @@ use std::net::IpAddr;
 
 use common::digest::Digest;
 use common::id::TokenId;
+use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::SESSIONS_PER_USER_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{SecondFactor, Session, User};
 use crate::state::State;
@@ -72,7 +73,7 @@ impl LogCommand for LogIn {
         Some(
             self.code
                 .as_ref()
-                .map_or(Feature::SECOND, SecondFactor::feature),
+                .map_or(Feature::Users, SecondFactor::feature),
         )
     }
 
@@ -216,7 +217,7 @@ pub struct LogOut {
 
 impl LogCommand for LogOut {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -5,6 +5,7 @@
 
 use common::digest::Digest;
 use common::id::{ApplicationName, ServiceName, TokenId, WorkspaceStub};
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::Timestamp;
 use common::user::UserName;
@@ -14,14 +15,12 @@ use serde::{Deserialize, Serialize};
 use super::accounts::no_user;
 use super::rights::Rights;
 use crate::limits::SSH_KEYS_PER_USER_MAX;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{Scope, SshKey};
 use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
-
-const SSH_KEYS: Feature = Feature::third("SSH keys");
 
 /// Adds a key to a user. Adding it again changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +39,7 @@ pub struct AddSshKey {
 
 impl LogCommand for AddSshKey {
     fn needs(&self) -> Option<Feature> {
-        Some(SSH_KEYS)
+        Some(Feature::SshKeys)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -95,7 +94,7 @@ pub struct RemoveSshKey {
 
 impl LogCommand for RemoveSshKey {
     fn needs(&self) -> Option<Feature> {
-        Some(SSH_KEYS)
+        Some(Feature::SshKeys)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -2,6 +2,7 @@
 
 use common::digest::Digest;
 use common::id::TokenId;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::time::Timestamp;
 use common::user::UserName;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::administrators::Administrator;
 use crate::limits::{TOKENS_MAX, TOKENS_PER_USER_MAX};
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::cluster::TokenRole;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::{AccessToken, Grant, Scope};
@@ -52,7 +53,7 @@ pub struct CreateToken {
 
 impl LogCommand for CreateToken {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -153,7 +154,7 @@ pub struct RevokeToken {
 
 impl LogCommand for RevokeToken {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -205,7 +206,7 @@ pub struct RecordTokenUse {
 
 impl LogCommand for RecordTokenUse {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::SECOND)
+        Some(Feature::Users)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {

@@ -429,7 +429,7 @@ mod tests {
 
         let silent = "Node 3 (three) does not answer at https://10.0.0.3:4250.";
         assert_eq!(problems(ProtocolVersion::FIRST), [silent]);
-        let [problem] = &problems(ProtocolVersion::SECOND)[..] else {
+        let [problem] = &problems(ProtocolVersion(2))[..] else {
             panic!("one thing is wrong");
         };
         assert!(problem.contains("install the new pm there"), "{problem}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::api::statistics::{SeriesGrouping, StatisticsQuery};
 use common::id::ApplicationId;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::statistics::{PeriodMetrics, Window};
 use common::time::Span;
 use pacemaker_client::tls::wall_clock;
@@ -89,7 +89,7 @@ impl Duty for Troubles {
 
     fn due(&mut self, state: &State) -> Vec<((), u64)> {
         Vec::from_iter(
-            (state.protocol() >= ProtocolVersion::FOURTH && !state.instances().is_empty())
+            (state.supports(Feature::ReleaseComparison) && !state.instances().is_empty())
                 .then_some(((), 0)),
         )
     }

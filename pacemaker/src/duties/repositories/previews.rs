@@ -7,7 +7,7 @@ use std::time::Duration;
 use common::api::definitions::Stopped;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::job::JobState;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
@@ -117,7 +117,11 @@ impl Repositories {
             tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
         }));
         created.await?;
-        if self.context.read(State::protocol) >= ProtocolVersion::FOURTH {
+        if self
+            .context
+            .read(State::protocol)
+            .supports(Feature::Previews)
+        {
             return self.define_preview(due.application, stub, name).await;
         }
         let settings = self.context.read(|state| {
@@ -240,7 +244,10 @@ impl Repositories {
             });
             self.propose(command).await?;
         } else if application.versions.is_empty()
-            && self.context.read(State::protocol) >= ProtocolVersion::FOURTH
+            && self
+                .context
+                .read(State::protocol)
+                .supports(Feature::Previews)
         {
             let blank = self.context.read(|state| {
                 state.define(

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::archives::Chain;
 use pacemaker_core::services::ArchiveEvent;
@@ -84,7 +84,7 @@ impl BackupRunner {
             let bucket = state
                 .buckets()
                 .current
-                .filter(|_| state.protocol() >= ProtocolVersion::FOURTH)?;
+                .filter(|_| state.supports(Feature::ArchiveIndex))?;
             Some((bucket, format!("archives/{}/{server}", state.cluster_id())))
         })
     }

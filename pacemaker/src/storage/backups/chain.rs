@@ -4,7 +4,7 @@ use std::io;
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
@@ -79,7 +79,7 @@ impl BackupRunner {
         };
         let Some(fork) = reader
             .fork_from(&after.lineage)
-            .filter(|_| self.has_protocol(ProtocolVersion::FOURTH))
+            .filter(|_| self.supports(Feature::ArchiveIndex))
         else {
             return self.record_event(key, ArchiveEvent::Ended).await;
         };

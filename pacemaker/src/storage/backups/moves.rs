@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::assignment::TEMPORARY_COPY;
 use common::id::{ApplicationId, NodeId};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
@@ -71,9 +71,9 @@ impl BackupRunner {
             let heart = reports.hearts.get(&node).ok_or_else(|| {
                 io::Error::other(format!("node {node} has not reported to this leader"))
             })?;
-            io::Result::Ok(heart.report.protocol >= ProtocolVersion::FOURTH)
+            io::Result::Ok(heart.report.protocol.supports(Feature::LiveMoves))
         };
-        Ok(self.has_protocol(ProtocolVersion::FOURTH) && is_new(moves.from)? && is_new(moves.to)?)
+        Ok(self.supports(Feature::LiveMoves) && is_new(moves.from)? && is_new(moves.to)?)
     }
 
     /// Copies the files while the application runs, stops it, and copies the rest.
@@ -161,7 +161,7 @@ impl BackupRunner {
                         });
                 can_read
                     && !tried.contains(node)
-                    && heart.is_some_and(|heart| heart.report.protocol >= ProtocolVersion::FOURTH)
+                    && heart.is_some_and(|heart| heart.report.protocol.supports(Feature::LiveMoves))
             })
         })
     }

@@ -14,7 +14,7 @@ use common::api::backups::BackupReason;
 use common::assignment::{DISK_RESERVE_BYTES, Load, PackageReference};
 use common::digest::Digest;
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
@@ -42,7 +42,7 @@ impl BackupRunner {
     ) -> io::Result<Option<StoredObject>> {
         let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
-        let keeps_replaced = self.has_protocol(ProtocolVersion::THIRD);
+        let keeps_replaced = self.supports(Feature::ReplacedData);
         let is_lost = |state: &State| state.is_lost(due.application, &due.service);
         if !transfer.is_directory() && !self.is_loaded(due) && self.context.read(is_lost) {
             transfer.create().await?;
@@ -158,7 +158,7 @@ impl BackupRunner {
         if backup.is_stored() && !self.is_loaded(due) {
             self.check_capacity(&(due, tried), backup, RestoreResource::Disk)
                 .await?;
-            if !self.has_protocol(ProtocolVersion::FOURTH) {
+            if !self.supports(Feature::DataJobs) {
                 return self
                     .feed_backup((due, tried), &["restore", "--keep", &number], backup)
                     .await

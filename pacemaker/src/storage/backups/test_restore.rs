@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use common::api::backups::{TestDepth, TestRestore};
 use common::id::{ApplicationId, ServiceName};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordTestRestore};
@@ -117,7 +117,7 @@ impl BackupRunner {
             return false;
         };
         let mut hearts = reports.hearts.values();
-        if hearts.any(|heart| heart.report.protocol < ProtocolVersion::THIRD) {
+        if hearts.any(|heart| !heart.report.protocol.supports(Feature::TemporaryBackups)) {
             return false;
         }
         let machine = self.machine_of(due.application, &due.service).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::id::{ApplicationId, JobId, NodeId};
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::records::backups::OrderStage;
@@ -82,7 +82,7 @@ impl BackupRunner {
         let (application, service, order) = (due.application, &due.service, due.order.order);
         let replica = &self.context.replica;
         let mut holds = due.order.moves.is_some();
-        if self.has_protocol(ProtocolVersion::FOURTH) {
+        if self.supports(Feature::DataJobs) {
             self.propose(Command::RecordLoaded(RecordLoaded::of(due)))
                 .await?;
             let stage = |state: &State| {

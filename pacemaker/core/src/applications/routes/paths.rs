@@ -4,7 +4,7 @@
 //! So the stored routes of an application depend on nothing but itself.
 
 use common::application::InstanceTypeSpec;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::routing_table::{Route, is_below};
 use common::rules::PathRoute;
 
@@ -32,7 +32,7 @@ impl State {
             {
                 Some(target) => {
                     let mut mounted = self.route_with_files(application, version, target);
-                    if self.protocol >= ProtocolVersion::FOURTH {
+                    if self.supports(Feature::MountedRedirects) {
                         mounted.rules.redirects.clone_from(&target.rules.redirects);
                     }
                     mounted
@@ -111,7 +111,7 @@ impl State {
                 .and_then(|link| self.linked_route(link, &stored.application_name))
             {
                 let mut target = target.clone();
-                if self.protocol < ProtocolVersion::FOURTH {
+                if !self.supports(Feature::MountedRedirects) {
                     target.rules.redirects.clear();
                 }
                 mount(

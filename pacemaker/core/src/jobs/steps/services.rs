@@ -1,7 +1,7 @@
 //! Services are created for a version, and removed with their application.
 
 use common::api::VersionState;
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 
 use super::{StepContext, StepLogic};
 use crate::instances::is_type_settled;
@@ -16,14 +16,14 @@ pub(crate) struct Provide;
 
 impl StepLogic for Provide {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        if change.state.protocol() >= ProtocolVersion::SECOND {
+        if change.state.supports(Feature::Services) {
             change.remember_services(target);
         }
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         // The first protocol version has this step, but creates nothing.
-        context.state.protocol() < ProtocolVersion::SECOND
+        !context.state.supports(Feature::Services)
             || context.version.credentials.is_some() && missing_data(context).is_none()
     }
 

@@ -12,11 +12,12 @@ use common::id::{ApplicationId, Generation, NodeId, ServiceName};
 use common::instance::InstanceState;
 use common::job::JobKind;
 use common::node::Role;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::REPLACED_DATA_KEPT;
-use crate::log_command::{AuditMessage, Feature, LogCommand};
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, OrderStage};
@@ -50,7 +51,7 @@ pub struct RecordRescue {
 
 impl LogCommand for TakeOver {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::FILE_STANDBY)
+        Some(Feature::FileStandby)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -96,7 +97,7 @@ impl LogCommand for TakeOver {
 
 impl LogCommand for RecordRescue {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::FILE_STANDBY)
+        Some(Feature::FileStandby)
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -192,7 +192,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 #[test]
 fn restore_keeps_no_replaced_data_under_an_older_protocol_version() {
     let mut world = World::with_first_protocol(175, 1);
-    let protocol = ProtocolVersion::SECOND;
+    let protocol = ProtocolVersion(2);
     world
         .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
         .unwrap();

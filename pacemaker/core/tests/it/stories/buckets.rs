@@ -206,7 +206,7 @@ fn known_bucket_at_another_address_keeps_its_number_and_gets_the_new_key() {
 #[test]
 fn backups_from_before_the_upgrade_are_deleted_when_discarded() {
     let mut world = World::with_first_protocol(78, 1);
-    let protocol = ProtocolVersion::SECOND;
+    let protocol = ProtocolVersion(2);
     let adopt = |protocol| Command::AdoptProtocol(AdoptProtocol { protocol });
     world.apply(&adopt(protocol)).unwrap();
     let job = deploy(&mut world);
@@ -215,7 +215,7 @@ fn backups_from_before_the_upgrade_are_deleted_when_discarded() {
     back_up(&mut world, "first");
     assert!(world.state.buckets().objects.is_empty());
 
-    world.apply(&adopt(ProtocolVersion::THIRD)).unwrap();
+    world.apply(&adopt(ProtocolVersion(3))).unwrap();
     world.apply(&keep_only(1)).unwrap();
     back_up(&mut world, "second");
 

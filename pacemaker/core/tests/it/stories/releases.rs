@@ -1,6 +1,6 @@
 //! Pacemakers of two releases: what is refused, and what stays the same.
 
-use common::protocol::ProtocolVersion;
+use common::protocol::Feature;
 use common::time::Span;
 use pacemaker_core::command::{Command, CreateWorkspace, Rejection, RejectionCode};
 
@@ -19,7 +19,7 @@ fn create(stub: &str) -> Command {
 fn new_features_are_refused_until_every_pacemaker_supports_them() {
     let mut world = World::with_first_protocol(71, 1);
     let novel = create("one").with_key("key").with_fingerprint().unwrap();
-    assert_eq!(novel.needs().unwrap().protocol, ProtocolVersion::SECOND);
+    assert_eq!(novel.needs(), Some(Feature::Fingerprints));
 
     let refusal = world.apply(&novel).unwrap_err();
 

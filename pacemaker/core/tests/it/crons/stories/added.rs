@@ -8,7 +8,7 @@ use crate::crons::world::{CronWorld, MINUTE, SECOND, START, cron, with_crons};
 
 fn new_world() -> CronWorld {
     let mut world = CronWorld::new(1);
-    let protocol = ProtocolVersion::THIRD;
+    let protocol = ProtocolVersion(3);
     let adopt = Command::AdoptProtocol(AdoptProtocol { protocol });
     world.apply(&adopt).unwrap();
     world

@@ -1,0 +1,202 @@
+//! Every feature that a program may lack, and the protocol version that has it first.
+//!
+//! Released versions are closed: their lists never change. A new command, a new field in the log, or a new rule of
+//! `apply` gets a line under [`ProtocolVersion::CURRENT`].
+
+use std::fmt;
+
+use super::ProtocolVersion;
+
+macro_rules! features {
+    ($($version:literal => [$($name:ident: $description:literal,)*],)+) => {
+        /// Something that programs before some protocol version do not know. It is displayed as its name for people.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[doc = $description] $name,)*)+
+        }
+
+        impl Feature {
+            /// The version of each feature.
+            #[cfg(test)]
+            const VERSIONS: &[u32] = &[$($(Self::$name.since().0,)*)+];
+
+            /// The first protocol version that has it.
+            #[must_use]
+            pub const fn since(self) -> ProtocolVersion {
+                match self {
+                    $($(Self::$name => ProtocolVersion($version),)*)+
+                }
+            }
+        }
+
+        impl fmt::Display for Feature {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
+                    $($(Self::$name => $description,)*)+
+                })
+            }
+        }
+    };
+}
+
+features! {
+    2 => [
+        Users: "users with roles, and their tokens",
+        Fingerprints: "fingerprints of requests",
+        JoinTokenLifetime: "join tokens with a lifetime",
+        RemovedMembers: "recording who removed a pacemaker",
+        WorkspaceLimits: "limits of workspaces",
+        Settings: "settings",
+        Repositories: "repositories",
+        Revisions: "commits, and packages of other workspaces",
+        Domains: "domains",
+        HostnameClaims: "reserving the names below an application's hostname",
+        Certificates: "certificates",
+        Https: "`https`",
+        Timeouts: "`timeouts`",
+        Sandboxes: "sandboxes",
+        Home: "`application.home`",
+        Limits: "enforced `limits`",
+        ReleaseCommands: "`application.release`",
+        OneOffCommands: "one-off commands",
+        CommandCrons: "crons with a `command`",
+        Services: "creating services",
+        Offers: "services from offers",
+        Directories: "`paasmaker.service.filesystem`",
+        ServiceVariables: "variables of services",
+        Backups: "backups and moves of services",
+        ShortJobs: "leaving out the steps that a job does not need",
+        Readiness: "the readiness of instances",
+        Reachability: "checks of instances by the routers",
+        AutomaticRollbacks: "automatic rollbacks",
+        StandaloneSwitch: "stopping the old release's standalone types at a switch",
+        GoneInstances: "the logs of instances that were removed",
+    ],
+    3 => [
+        SecondFactor: "two-factor authentication",
+        SshKeys: "SSH keys",
+        ApplicationAudit: "the creation of an application in its audit log",
+        WorkspacePolicies: "variables and policies of workspaces",
+        Usage: "records of usage",
+        Notifications: "notifications",
+        LogDrains: "log drains",
+        LogLimits: "`application.logs`",
+        ClusterBackups: "backups of the cluster",
+        ClusterHostnames: "changing the cluster's hostname",
+        ReservedHostnames: "reserving the cluster's own hostnames",
+        RouterPorts: "taking the ports of URLs from the routers",
+        Rules: "rules at the routers",
+        DnsProviders: "DNS providers",
+        EarlyRenewals: "early renewals of certificates",
+        Origins: "the origin of a source",
+        RepositoryFolders: "a folder of a repository",
+        PublishedSettings: "publishing with settings",
+        Images: "images, `apt`, `port` and `public`",
+        Registries: "registries",
+        Builders: "the settings `builds` and `builds_only`",
+        FetchedLanguages: "clean builds, and fetched versions of languages",
+        PackageUploaders: "recording who uploaded a package",
+        PackageCleanup: "deleting old packages from a crowded disk",
+        ReleaseCommandType: "`instance` of release commands",
+        RestartsDuringWatch: "counting restarts while a release is watched",
+        Autoscaling: "`scale`",
+        OnDemand: "`scale`, `sleep`, `static` and `directory`",
+        Overload: "recognizing overloaded instances",
+        Leases: "leases for `exclusive: true`",
+        MovingInstances: "moving instances",
+        ShutdownDrains: "draining a machine that shuts down",
+        Expiry: "the expiry of applications",
+        AddedCrons: "crons outside the manifest",
+        KeptPaths: "kept paths (`keep`)",
+        SharedStorage: "offers of shared storage",
+        ServiceOptions: "`extensions` and `standby` of services",
+        RetainedServices: "keeping the last release that uses a service",
+        NightlyBackups: "nightly backups by default",
+        TemporaryBackups: "test restores, copies, and backups that are kept for a week",
+        ReplacedData: "keeping the replaced data after a restore",
+        LostData: "removing a machine that has the only copy of some data",
+        BucketObjects: "recording the objects of a bucket",
+        BucketAddresses: "changing the address of a bucket",
+        Archives: "point-in-time recovery",
+        DatabaseStandby: "the standby of a database",
+        ServerUpgrades: "upgrading a managed server",
+    ],
+    4 => [
+        RecoveryCodes: "recovery codes",
+        RevokedVisitors: "ending the sessions of a single visitor",
+        WorkspaceSecrets: "secrets of workspaces",
+        Heartbeat: "the heartbeat",
+        Software: "installing software",
+        Firewall: "the firewall",
+        PublicAddresses: "public addresses and address records",
+        Tunnels: "encrypted traffic between nodes",
+        OwnNetworks: "`own_network` and `allow_from`",
+        DirectConnections: "connections to a managed server without a gate",
+        AccessExceptions: "blocked addresses, open paths and preflights",
+        MountedRedirects: "the redirects of an application below another one's path",
+        Definitions: "overriding, stopping, publishing, applying and undeleting applications",
+        DeletedApplications: "forgetting deleted applications",
+        Previews: "previews that follow their original",
+        GeneratedSecrets: "generated secrets",
+        RequiredSettings: "refusing to unset a variable that a release needs",
+        Recipes: "recipes and `backup_first`",
+        SafeUpdates: "backups before an update",
+        ContainerOptions: "`environment`, `contents`, `read_only`, `restart` and `ready`",
+        UntouchedTypes: "types that keep running across releases",
+        RefusedPackages: "failing a job at once if a node refuses its package",
+        ReleaseComparison: "comparing releases, and the state of requests",
+        OptionalComparison: "`compare_releases`",
+        RestrictedRollbacks: "automatic rollbacks that keep access rules",
+        CommandsDuringDrains: "one-off commands on a drained node",
+        KeptImagePaths: "kept paths of images",
+        KeptPathNode: "choosing the node of kept paths",
+        Overlap: "overlap on kept paths",
+        DataJobs: "sets of backups, and jobs for restores and moves",
+        LiveMoves: "moving data while its application runs",
+        FileStandby: "standbys of files, MariaDB, Redis and MongoDB",
+        ArchiveIndex: "the index of an archive",
+        BucketVersions: "noting that a bucket keeps versions",
+        MongoDb: "MongoDB",
+    ],
+    5 => [],
+}
+
+impl Feature {
+    /// The feature that came last.
+    #[must_use]
+    pub fn newest(features: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
+        let features = features.into_iter().flatten();
+        features.max_by_key(|feature| feature.since())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_protocol_versions_get_no_new_features() {
+        let count = |version| {
+            Feature::VERSIONS
+                .iter()
+                .filter(|since| **since == version)
+                .count()
+        };
+
+        assert_eq!([2, 3, 4].map(count), [30, 47, 35]);
+        assert!(
+            Feature::VERSIONS
+                .iter()
+                .all(|since| *since <= ProtocolVersion::CURRENT.0)
+        );
+    }
+
+    #[test]
+    fn feature_is_supported_from_its_version_on() {
+        let supported =
+            [2, 3, 4].map(|version| ProtocolVersion(version).supports(Feature::SshKeys));
+
+        assert_eq!(supported, [false, true, true]);
+        assert_eq!(Feature::SshKeys.to_string(), "SSH keys");
+    }
+}

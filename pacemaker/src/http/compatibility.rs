@@ -1,0 +1,102 @@
+//! Adapts what the API stores and sends to pacemakers, hearts and routers that lack a [`Feature`].
+
+use common::api::RELEASE;
+use common::application::{Limits, ShellScript, VersionSpec};
+use common::assignment::Assignment;
+use common::protocol::{Feature, ProtocolVersion};
+use common::routing_table::RoutingTable;
+use common::rules::is_default;
+use http::HeaderMap;
+
+/// The protocol version of the program that sent a request.
+pub(super) fn protocol_of(request: &HeaderMap) -> ProtocolVersion {
+    ProtocolVersion::from_header(request.get(RELEASE).and_then(|value| value.to_str().ok()))
+}
+
+/// Removes what some pacemakers do not support yet.
+pub(super) fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
+    spec.skips_comparison &= protocol.supports(Feature::OptionalComparison);
+    if !protocol.supports(Feature::Overlap) {
+        for instance_type in &mut spec.instance_types {
+            instance_type.overlap = None;
+        }
+    }
+    if !protocol.supports(Feature::Leases) {
+        // Before that, every exclusive type has a lease.
+        for instance_type in &mut spec.instance_types {
+            instance_type.leased = false;
+        }
+    }
+    if !protocol.supports(Feature::ReleaseCommands) {
+        // The first release accepted these, but they had no effect.
+        spec.release = None;
+        for instance_type in &mut spec.instance_types {
+            instance_type.limits = Limits {
+                disk: instance_type.limits.disk,
+                ..Limits::default()
+            };
+        }
+    }
+}
+
+/// An old heart ignores `shared_directories` and `keep`, but it runs scripts, and reports their output.
+const REFUSAL: &str = "echo 'the pm of this node is too old for shared directories and kept paths: upgrade it' >&2; exit 1";
+
+/// Makes every process with such directories fail at its start, if the heart that sent this request is too old.
+pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &HeaderMap) {
+    if protocol_of(request).supports(Feature::KeptPaths) {
+        return;
+    }
+    let instances = assignment.instances.iter_mut();
+    let instances = instances.map(|one| {
+        (
+            one.keep.is_some() || !one.shared_directories.is_empty(),
+            &mut one.startup,
+        )
+    });
+    let builds = assignment.builds.iter_mut();
+    let builds = builds.map(|one| {
+        (
+            one.keep.is_some() || !one.shared_directories.is_empty(),
+            &mut one.scripts,
+        )
+    });
+    for (is_too_new, scripts) in instances.chain(builds) {
+        if is_too_new {
+            *scripts = vec![ShellScript {
+                commands: vec![REFUSAL.to_owned()],
+            }];
+        }
+    }
+}
+
+/// Closes the routes whose restrictions a router with this protocol version would ignore.
+pub(super) fn close_unsupported(table: &mut RoutingTable, router: ProtocolVersion) {
+    if !router.supports(Feature::Rules) {
+        close_restricted(table);
+    } else if !router.supports(Feature::AccessExceptions) {
+        close_blocking(table);
+    }
+}
+
+/// Removes the backends of restricted routes, for a router that would ignore the restrictions.
+fn close_restricted(table: &mut RoutingTable) {
+    for route in table
+        .routes
+        .values_mut()
+        .filter(|route| !is_default(&route.rules.restrictions))
+    {
+        route.backends.clear();
+    }
+}
+
+/// Removes the backends of routes with blocked addresses.
+fn close_blocking(table: &mut RoutingTable) {
+    for route in table.routes.values_mut() {
+        route.change_all(&|route| {
+            if !route.rules.restrictions.blocked.is_empty() {
+                route.backends.clear();
+            }
+        });
+    }
+}
