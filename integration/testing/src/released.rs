@@ -22,8 +22,10 @@ impl Released {
     pub const SECOND: Self = Self { protocol: 2 };
     /// A version with kept files, images and rules at the router.
     pub const THIRD: Self = Self { protocol: 3 };
+    /// A version with definitions of applications, sets of backups and encrypted traffic.
+    pub const FOURTH: Self = Self { protocol: 4 };
     /// All of them, the oldest first.
-    pub const ALL: [Self; 3] = [Self::FIRST, Self::SECOND, Self::THIRD];
+    pub const ALL: [Self; 4] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH];
 
     fn file(self, name: &str) -> String {
         format!(

@@ -258,7 +258,12 @@ async fn run_under(
 }
 
 #[tokio::test]
-async fn the_released_program_is_upgraded_without_losing_a_request() -> Result<()> {
+async fn the_fourth_release_is_upgraded_without_losing_a_request() -> Result<()> {
+    upgrade_from(Released::FOURTH).await
+}
+
+#[tokio::test]
+async fn the_third_release_is_upgraded_without_losing_a_request() -> Result<()> {
     upgrade_from(Released::THIRD).await
 }
 
@@ -320,7 +325,10 @@ async fn upgrade_from(release: Released) -> Result<()> {
     let expected = format!("node {leader} from 0.1.0");
     ensure_contains(last.unwrap_or_default(), &[&expected, " to 0.1.0+"])?;
     ensure!(status(&servers).await?.protocol > before.protocol);
-    close_ports_and_encrypt(&servers, &output).await?;
+    // Later releases do that for a new cluster.
+    if release.protocol < Released::FOURTH.protocol {
+        close_ports_and_encrypt(&servers, &output).await?;
+    }
     ensure_contains(&servers.run("pm cluster upgrade").await?, &["already runs"])?;
 
     for _ in 0..rounds(0, 0, 4) {

@@ -35,6 +35,37 @@ async fn dev_data_from_the_third_pm_version_loads_and_keeps_working() -> Result<
     let dev = DevProcess::start_on_data_of(Released::THIRD).await?;
     has_applications(&dev, 4, &[("notes", 1), ("db.notes", 1), ("wiki", 2)]).await?;
     has_settings_services_and_users(&dev).await?;
+    has_rules_and_kept_files(&dev).await?;
+    rolls_back(&dev, 3).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn dev_data_from_the_fourth_pm_version_loads_and_keeps_working() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let dev = DevProcess::start_on_data_of(Released::FOURTH).await?;
+    let others = [("notes", 1), ("db.notes", 1), ("wiki", 3), ("paused", 1)];
+    has_applications(&dev, 5, &others).await?;
+    has_settings_services_and_users(&dev).await?;
+    has_rules_and_kept_files(&dev).await?;
+    prints(&dev, "app export guestbook", &["memory: 300M"]).await?;
+    prints(&dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
+    let secret = "--workspace staging run hello -- printenv SHARED_KEY";
+    prints(&dev, secret, &["secret-of-staging"]).await?;
+    prints(&dev, "service restore wiki --all --yes", &[]).await?;
+    prints(&dev, "run wiki -- ls pages", &["first.txt"]).await?;
+    let paused = DevProcess::host("paused");
+    assert_eq!(dev.get(&paused, "/").await?.status, 503);
+    prints(&dev, "start paused", &[]).await?;
+    assert_eq!(dev.get(&paused, "/").await?.status, 200);
+    rolls_back(&dev, 4).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+/// Checks the data that the third release has added.
+async fn has_rules_and_kept_files(dev: &DevProcess) -> Result<()> {
     let redirect = dev.get("old.example.test", "/").await?;
     assert!(
         redirect
@@ -56,11 +87,8 @@ async fn dev_data_from_the_third_pm_version_loads_and_keeps_working() -> Result<
         request.send().await.ok()?.error_for_status().ok()
     })
     .await?;
-    prints(&dev, "run wiki -- ls pages", &["first.txt"]).await?;
-    prints(&dev, "--workspace staging run hello -- env", &["STAGE="]).await?;
-    rolls_back(&dev, 3).await?;
-    dev.mark_passed();
-    Ok(())
+    prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
+    prints(dev, "--workspace staging run hello -- env", &["STAGE="]).await
 }
 
 /// Runs a command whose output must contain these texts.
@@ -72,7 +100,7 @@ async fn prints(dev: &DevProcess, line: &str, expected: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Checks the data that the second and the third release have in common.
+/// Checks the data that the second release has added.
 async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     answers(dev, "notes", "released").await?;
     let domain = dev.get("guestbook.example.test", "/").await?;

@@ -145,6 +145,11 @@ async fn third_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Resu
     check_interop(Released::THIRD).await
 }
 
+#[tokio::test]
+async fn fourth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+    check_interop(Released::FOURTH).await
+}
+
 async fn check_interop(released: Released) -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
@@ -287,7 +292,7 @@ async fn check_data_loads(released: Released) -> Result<()> {
     fs::create_dir_all(&login)?;
     let known = fs::read_to_string(admin.directory.path().join("login.json"))?;
     let (address, hostname) = match released {
-        Released::THIRD => ("127.0.0.1:4350", "localhost"),
+        Released::THIRD | Released::FOURTH => ("127.0.0.1:4350", "localhost"),
         _ => ("127.0.0.1:4360", "apps.example.test"),
     };
     // It has an address of its own here.
