@@ -11,6 +11,7 @@ mod disk_space;
 mod election;
 mod group;
 mod inbound;
+mod leadership;
 mod log_store;
 mod network;
 mod proposer;
@@ -153,6 +154,7 @@ pub(crate) async fn start(
         initialize(&raft, member, address).await?;
     }
     Ok(Proposer {
+        leadership: leadership::follow(&raft),
         raft,
         replica,
         metrics,

@@ -49,9 +49,9 @@ impl Proposer {
     /// Stops Raft's timer while this pacemaker leads a group without other members. It fires every 50 ms, only for
     /// heartbeats, and would be most of an idle agent's work. Never returns.
     pub(crate) async fn pause_ticks_while_alone(&self) {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.leadership.clone();
         loop {
-            let server = changes.borrow_watched().clone();
+            let server = changes.borrow_and_update().clone();
             let is_alone =
                 server.state.is_leader() && server.membership_config.nodes().count() == 1;
             self.raft.runtime_config().tick(!is_alone);

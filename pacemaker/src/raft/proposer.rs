@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use super::Raft;
 use super::disk_space::DiskSpace;
+use super::leadership::Leadership;
 use super::types::{Proposal, TypeConfig};
 use crate::consensus::peer::{CallError, PeerResponse, Peers, Request, SharedCommand};
 use crate::consensus::replica::Replica;
@@ -73,6 +74,7 @@ pub(crate) struct Status {
 #[derive(Clone)]
 pub(crate) struct Proposer {
     pub(super) raft: Raft,
+    pub(super) leadership: Leadership,
     pub(super) replica: Arc<Replica>,
     pub(super) metrics: Metrics,
     /// Where commands go if another pacemaker leads.
@@ -332,10 +334,11 @@ impl Proposer {
                 Some(_) | None => ProposeError::NoLeader,
             });
         }
-        let mut metrics = self.raft.server_metrics();
+        let mut leadership = self.leadership.clone();
+        leadership.mark_unchanged();
         // Both a change and the end of the interval are a reason to try again. If the channel is closed, Raft has
         // stopped, and the next attempt gives a better reason.
-        if let Ok(Err(_)) = tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(RETRY_INTERVAL, leadership.changed()).await {
             return Err(ProposeError::NoLeader);
         }
         Ok(())
@@ -388,7 +391,7 @@ impl Proposer {
         predicate: impl Fn(&RaftMetrics<TypeConfig>) -> bool,
         on_any_change: bool,
     ) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.leadership.clone();
         let mut metrics = self.raft.metrics();
         loop {
             let is_in_sync = {
@@ -403,12 +406,12 @@ impl Proposer {
                     && server.membership_config == metrics.membership_config
                     && server.committed_membership_config == metrics.committed_membership_config
             };
-            let changed = if on_any_change || !is_in_sync {
-                metrics.changed().await
+            let is_open = if on_any_change || !is_in_sync {
+                metrics.changed().await.is_ok()
             } else {
-                server.changed().await
+                server.changed().await.is_ok()
             };
-            if changed.is_err() {
+            if !is_open {
                 // Raft has stopped. Tasks that wait for that learn it elsewhere.
                 std::future::pending::<()>().await;
             }
@@ -417,7 +420,7 @@ impl Proposer {
 
     /// Resolves with the reason when Raft has stopped for good.
     pub(crate) async fn failed(&self) -> ProposeError {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.leadership.clone();
         // Once Raft has stopped, it publishes nothing more. The last metrics have the reason.
         while server.changed().await.is_ok() {}
         match &self.raft.metrics().borrow_watched().running_state {

@@ -396,6 +396,35 @@ async fn writes_do_not_wake_leadership_or_membership_watchers() {
 }
 
 #[tokio::test]
+async fn heartbeats_do_not_wake_the_watchers_of_a_follower() {
+    let directory = tempfile::tempdir().unwrap();
+    let (proposer, _replica) = start(&directory).await;
+    proposer.raft.runtime_config().elect(false);
+    let heartbeat = || {
+        proposer
+            .raft
+            .append_entries(openraft::raft::AppendEntriesRequest {
+                vote: Vote::new_committed(100, 2),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            })
+    };
+    heartbeat().await.unwrap().unwrap();
+    let mut leadership = proposer.leadership.clone();
+    leadership
+        .wait_for(|seen| seen.vote.leader_id.term == 100)
+        .await
+        .unwrap();
+
+    for _ in 0..10 {
+        heartbeat().await.unwrap().unwrap();
+    }
+
+    assert!(!leadership.has_changed().unwrap());
+}
+
+#[tokio::test]
 async fn commit_index_is_persisted_with_a_later_write_or_at_shutdown() {
     let directory = tempfile::tempdir().unwrap();
     let metrics = Metrics::new();
