@@ -206,16 +206,18 @@ impl Proposer {
     pub(crate) async fn hand_over(&self) {
         let group = self.group();
         if let Some(successor) = group.successors().max_by_key(|member| member.matched) {
+            self.stay_out_of_elections();
             self.hand_over_to(successor.number).await;
         }
     }
 
     /// Hands over to a voter that cannot reach this pacemaker, and so cannot ask for its vote or say that it has won.
     ///
-    /// Raft would stay a leader that refuses everything, and could not stand again if the successor failed. So it votes
-    /// for the successor unasked. That is safe, because the vote is counted nowhere, and only rules out other votes.
+    /// Raft would stay a leader that refuses everything. So it votes for the successor unasked. That is safe, because
+    /// the vote is counted nowhere, and only rules out other votes. [`Self::defer_candidacy`] must follow.
     pub(crate) async fn step_down_for(&self, successor: u64) {
         let before = self.group();
+        self.stay_out_of_elections();
         if !self.begin_hand_over(successor).await {
             return;
         }
@@ -234,6 +236,11 @@ impl Proposer {
         };
         let answer = self.vote(ballot).await;
         tracing::debug!(successor, ?answer, "voted for the successor");
+    }
+
+    /// Without this, a leader stands again if its successor has not won within 300 ms, and competes with it.
+    fn stay_out_of_elections(&self) {
+        self.raft.runtime_config().elect(false);
     }
 
     /// Stops leading, and asks this voter to take over. Returns false if Raft has stopped.
