@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use crate::http::error::{ApiResult, Failure};
 
-/// How often a slow request checks that the cluster has a leader. Without one, waiting longer would not help.
-const CHECK_SECONDS: u64 = 10;
+/// A request ends after this many seconds in a row without a leader. Elections and stalls are shorter.
+const LEADERLESS_SECONDS: u64 = 10;
 
 /// Waits for a handler. A busy machine gets a long time, but a cluster without a leader does not.
 pub(super) async fn limit<T>(
@@ -18,11 +18,13 @@ pub(super) async fn limit<T>(
     has_leader: impl Fn() -> bool,
 ) -> ApiResult<T> {
     let mut handler = pin!(handler);
-    for _ in 0..ANSWER_SECONDS / CHECK_SECONDS {
-        if let Ok(response) = timeout(Duration::from_secs(CHECK_SECONDS), &mut handler).await {
+    let mut leaderless = 0;
+    for _ in 0..ANSWER_SECONDS {
+        if let Ok(response) = timeout(Duration::from_secs(1), &mut handler).await {
             return Ok(response);
         }
-        if !has_leader() {
+        leaderless = if has_leader() { 0 } else { leaderless + 1 };
+        if leaderless == LEADERLESS_SECONDS {
             return Err(timed_out(
                 "This pacemaker cannot reach a leader: see `pm cluster status`.",
             ));
@@ -49,17 +51,20 @@ mod tests {
     use super::*;
 
     /// Whether a handler that needs so many seconds gets to answer, and after how many seconds the request ends.
-    async fn outcome(seconds: u64, has_leader: bool) -> (bool, u64) {
+    async fn outcome(seconds: u64, has_leader: fn(u64) -> bool) -> (bool, u64) {
         let started = Instant::now();
         let handler = sleep_until(started + Duration::from_secs(seconds));
-        let is_answered = limit(handler, || has_leader).await.is_ok();
+        let is_answered = limit(handler, || has_leader(started.elapsed().as_secs()))
+            .await
+            .is_ok();
         (is_answered, started.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]
     async fn slow_request_is_answered_while_the_cluster_has_a_leader() {
-        assert_eq!(outcome(25, true).await, (true, 25));
-        assert_eq!(outcome(90, true).await, (false, ANSWER_SECONDS));
-        assert_eq!(outcome(25, false).await, (false, CHECK_SECONDS));
+        assert_eq!(outcome(25, |_| true).await, (true, 25));
+        assert_eq!(outcome(90, |_| true).await, (false, ANSWER_SECONDS));
+        assert_eq!(outcome(25, |second| second % 10 != 0).await, (true, 25));
+        assert_eq!(outcome(25, |_| false).await, (false, LEADERLESS_SECONDS));
     }
 }
