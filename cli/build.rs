@@ -9,6 +9,10 @@ fn main() -> io::Result<()> {
             .map(PathBuf::from)
             .ok_or(io::ErrorKind::NotFound)
     };
+    // The tests start `pm` thousands of times. At a fixed address, it need not relocate 600,000 pointers each time.
+    if variable("PROFILE")? == Path::new("debug") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
     fs::write(variable("OUT_DIR")?.join("catalog.rs"), catalog(&root)?)?;
     let mut paths = vec![PathBuf::from("README.md")];
