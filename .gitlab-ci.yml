@@ -1,13 +1,17 @@
 # Runs the tests, then publishes the files of scripts/release for a tag such as v0.2.0, as a generic package of the project.
+# A nightly schedule, which is a setting of the project, runs only the tests.
 workflow:
   rules:
     - if: $CI_COMMIT_TAG =~ /^v/
+    - if: $CI_PIPELINE_SOURCE == "schedule"
 
 default:
   image: rust:1.95-bookworm
 
 build:
   stage: build
+  rules:
+    - if: $CI_COMMIT_TAG
   timeout: 3h
   parallel:
     matrix:
@@ -22,15 +26,21 @@ build:
 test:
   stage: test
   needs: []
-  timeout: 2h
+  timeout: 6h
+  parallel:
+    matrix:
+      # The soak tier ends with the limits on speed, and with a year of a cluster.
+      - COMMAND: [scripts/check --all, scripts/test --soak]
   tags: [saas-linux-medium-amd64]
   script:
-    - scripts/install-test-tools
+    - scripts/install-test-tools --soak
     # Without `CI`, tests that this runner cannot run are counted instead of failing.
-    - env -u CI scripts/test
+    - env -u CI $COMMAND
 
 publish:
   stage: deploy
+  rules:
+    - if: $CI_COMMIT_TAG
   script:
     - export PM_DOWNLOAD_URL="$CI_API_V4_URL/projects/$CI_PROJECT_ID/packages/generic/paasmaker/$CI_COMMIT_TAG"
     - scripts/release --index downloads

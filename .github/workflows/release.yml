@@ -7,15 +7,7 @@ permissions:
   contents: read
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    container:
-      image: rust:1.95-bookworm
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@v4
-      - run: scripts/install-test-tools
-      # Without `CI`, tests that this runner cannot run are counted instead of failing.
-      - run: env -u CI scripts/test
+    uses: ./.github/workflows/all-tests.yml
   build:
     strategy:
       matrix:

@@ -1,40 +1,66 @@
-"""Prints the skipped and the retried tests of nextest's JUnit report, which counts both as passed."""
+"""Prints the results in nextest's JUnit report, which counts skipped, retried and left-out tests as passed."""
 
 import re
 import sys
 from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
 from xml.etree import ElementTree
 
 # The line that `testing::Need::skip` prints.
 SKIP = re.compile(r"^SKIPPED: needs (.+)$", re.MULTILINE)
+# The line that `before-deadline` prints.
+LEFT_OUT = "LEFT OUT: "
 
 
-def main(report: str) -> None:
-    passed = failed = 0
-    skipped: Counter[str] = Counter()
-    retried: list[str] = []
-    for case in ElementTree.parse(report).iter("testcase"):
-        if case.findall("failure") or case.findall("error"):
-            failed += 1
-        elif skip := SKIP.search(case.findtext("system-err", "")):
-            skipped[skip[1]] += 1
-        else:
-            passed += 1
-        for attempt in case.findall("flakyFailure") + case.findall("flakyError"):
-            reason = attempt.get("message") or attempt.get("type")
-            retried.append(f"{case.get('classname')} {case.get('name')}: {reason}")
+@dataclass
+class Results:
+    """The tests that were started, and what happened to them."""
 
-    if skipped:
-        print("\nSkipped tests, by the first thing that they lack:")
-        for need, count in skipped.most_common():
-            print(f"{count:5}  {need}")
-    if retried:
-        print("\nThese tests passed only on a retry, and need a fix:")
-        for line in retried:
-            print(f"  {line}")
-    print(f"\nThe time and output of each test: {report}")
-    print(f"{passed} passed, {failed} failed, {sum(skipped.values())} skipped")
+    names: set[str] = field(default_factory=set)
+    passed: int = 0
+    failed: list[str] = field(default_factory=list)
+    skipped: Counter[str] = field(default_factory=Counter)
+    retried: list[str] = field(default_factory=list)
+
+    @classmethod
+    def read(cls, report: Path) -> "Results":
+        results = cls()
+        for case in ElementTree.parse(report).iter("testcase"):
+            errors = case.findtext("system-err", "")
+            if errors.startswith(LEFT_OUT):
+                continue
+            results.names.add(case.attrib["name"])
+            name = f"{case.get('classname')} {case.get('name')}"
+            if case.findall("failure") or case.findall("error"):
+                results.failed.append(name)
+            elif skip := SKIP.search(errors):
+                results.skipped[skip[1]] += 1
+            else:
+                results.passed += 1
+            for attempt in case.findall("flakyFailure") + case.findall("flakyError"):
+                results.retried.append(f"{name}: {attempt.get('message') or attempt.get('type')}")
+        return results
+
+    def add(self, other: "Results") -> None:
+        self.names |= other.names
+        self.passed += other.passed
+        self.failed += other.failed
+        self.skipped += other.skipped
+        self.retried += other.retried
+
+    def print(self) -> None:
+        skips = [f"{count:3}  {need}" for need, count in self.skipped.most_common()]
+        for heading, lines in [
+            ("Skipped tests, by the first thing that they lack:", skips),
+            ("These tests passed only on a retry, and need a fix:", self.retried),
+            ("These tests failed:", self.failed),
+        ]:
+            if lines:
+                print(f"\n{heading}", *lines, sep="\n  ")
+        print(f"\n{self.passed} passed, {len(self.failed)} failed, {sum(self.skipped.values())} skipped")
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    print(f"\nThe time and output of each test: {sys.argv[1]}")
+    Results.read(Path(sys.argv[1])).print()
