@@ -203,9 +203,9 @@ fn stop_kills_every_descendant_process() {
     let mut specification = run.shell("./escape; exec sleep 1000");
     specification.grace = Span(100);
     run.start(&specification);
-    let shim = run.process().shim;
+    // Each of these processes ends sooner than a busy machine can count them.
     eventually("the escapes have begun", || {
-        descendants(shim.pid).len() > 20
+        (0..20).all(|chain| run.directory().join(format!("begun-{chain}")).exists())
     });
 
     run.stop();

@@ -10,7 +10,9 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, getpid, getsid, pidfd_open, pidfd_send_signal, setpriority_process,
+};
 
 use crate::machine::processes::{ProcessStat, children, sleep};
 
@@ -30,8 +32,7 @@ const HIGHEST_PRIORITY: i32 = -20;
 /// # Errors
 /// `TimedOut` if a killed process does not end.
 pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()> {
-    // Without the privilege, the race takes longer.
-    rustix::process::setpriority_process(None, HIGHEST_PRIORITY).ok();
+    raise_priority();
     let mut tree = Tree::default();
     let mut deadline = Instant::now() + EXIT_TIMEOUT;
     while reap() {
@@ -54,6 +55,15 @@ pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()>
         }
     }
     Ok(())
+}
+
+/// Gets ahead of the descendants. Without the privilege, the race takes longer.
+fn raise_priority() {
+    setpriority_process(None, HIGHEST_PRIORITY).ok();
+    // Many kernels share the processors among sessions first, and a descendant can create any number of those.
+    if getsid(None) == Ok(getpid()) {
+        std::fs::write("/proc/self/autogroup", HIGHEST_PRIORITY.to_string()).ok();
+    }
 }
 
 /// The stopped processes, by PID and start time.

@@ -114,6 +114,10 @@ impl Run {
 
 impl Drop for Run {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            // Processes that replace themselves must not outlive a failed test, and starve the following ones.
+            fs::remove_file(self.directory().join("again")).ok();
+        }
         if self.records().exists() {
             kill_tree(&self.records(), INSTANCE).unwrap();
         }
@@ -161,7 +165,7 @@ pub(super) fn write_escape_scripts(directory: &Path) {
     write_script(
         directory,
         "again",
-        "trap '' TERM\n(setsid ./again $1 &)\n[ $1 -gt 10 ] && sleep 0.01\nexit 0\n",
+        "trap '' TERM\n(setsid ./again $1 &)\n: > begun-$1\n[ $1 -gt 10 ] && sleep 0.01\nexit 0\n",
     );
 }
 
