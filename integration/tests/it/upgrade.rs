@@ -51,6 +51,8 @@ async fn dev_data_from_the_fourth_pm_version_loads_and_keeps_working() -> Result
     has_rules_and_kept_files(&dev).await?;
     prints(&dev, "app export guestbook", &["memory: 300M"]).await?;
     prints(&dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
+    // The secret is newer than the release.
+    prints(&dev, "--workspace staging restart hello", &[]).await?;
     let secret = "--workspace staging run hello -- printenv SHARED_KEY";
     prints(&dev, secret, &["secret-of-staging"]).await?;
     prints(&dev, "service restore wiki --all --yes", &[]).await?;
