@@ -3,6 +3,7 @@
 use common::api::standby::StandbyView;
 use common::id::NodeId;
 use common::replication::ServerStage;
+use common::time::Span;
 
 use super::decision::Pair;
 use super::{ReplicationStep, StepReplication};
@@ -10,6 +11,9 @@ use crate::log_command::AuditMessage;
 use crate::records::applications::Application;
 use crate::records::replication::StandbyPhase;
 use crate::state::State;
+
+/// A server that starts for less than this has no problem: its machine may only be busy.
+const START_GRACE: Span = Span::seconds(30);
 
 impl Pair<'_> {
     /// The most important problem. The text stays the same while it lasts, because each change is a log entry.
@@ -61,6 +65,7 @@ impl Pair<'_> {
             (None, ServerStage::Waiting) => {
                 Some(format!("{server} cannot stream from the primary"))
             }
+            (None, _) if self.seen.unhealthy_for(node) < START_GRACE => None,
             (None, _) => Some(format!("{server} is still starting")),
         }
     }
