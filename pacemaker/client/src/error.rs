@@ -100,20 +100,15 @@ impl Error {
         let Self::Unreachable { source, .. } = self else {
             return false;
         };
-        if source.is_connect() {
-            return source.is_timeout();
+        if source.is_connect() && source.is_timeout() {
+            return true;
         }
         let mut causes = std::iter::successors(source.source(), |&cause| cause.source());
         causes.any(|cause| {
             let is_closed = cause
                 .downcast_ref()
                 .is_some_and(hyper::Error::is_incomplete_message);
-            let kind = cause.downcast_ref().map(io::Error::kind);
-            is_closed
-                || matches!(
-                    kind,
-                    Some(io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
-                )
+            is_closed || cause.downcast_ref().is_some_and(is_broken)
         })
     }
 
@@ -126,4 +121,16 @@ impl Error {
             Self::Configuration { .. } | Self::File { .. } | Self::UploadStuck { .. } => false,
         }
     }
+}
+
+/// True if the other side has closed the connection, also in the middle of a TLS handshake.
+fn is_broken(error: &io::Error) -> bool {
+    // An error that is wrapped in an IO error is not among its sources.
+    let wrapped = error.get_ref().and_then(|inner| inner.downcast_ref());
+    let kinds = [
+        io::ErrorKind::ConnectionReset,
+        io::ErrorKind::BrokenPipe,
+        io::ErrorKind::UnexpectedEof,
+    ];
+    kinds.contains(&error.kind()) || wrapped.is_some_and(is_broken)
 }

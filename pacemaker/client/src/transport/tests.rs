@@ -125,6 +125,24 @@ async fn request_is_repeated_if_the_only_pacemaker_drops_its_connection() {
 }
 
 #[tokio::test]
+async fn request_is_repeated_if_a_handshake_is_cut_off() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let transport = transport_to(&[&url]);
+    let cut_off_twice = async {
+        for _ in 0..2 {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 4_096]).await.unwrap() > 0);
+        }
+    };
+
+    tokio::select! {
+        () = cut_off_twice => {}
+        result = transport.get::<u32>("ask", "/", &NoQuery {}) => panic!("it gave up: {result:?}"),
+    }
+}
+
+#[tokio::test]
 async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
     let started = Instant::now();
     let transport = transport_to(&["http://127.0.0.1:1"]);
