@@ -141,10 +141,23 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
     let cut_at = Instant::now();
     cluster.network.block_instances(machine)?;
     let load = cluster.load(others[0], "web", 1);
-    let text = wait_unreachable(&cluster, machine).await?;
+    // They say so only until the instance is replaced, so all are watched at once.
+    let explains = async |verb| {
+        eventually(&format!("`pm {verb}` names the cause"), || async {
+            let output = cluster.pm(&[verb, "web"]).await.ok()?.success().ok()?;
+            output
+                .stdout
+                .contains("cannot be reached from")
+                .then_some(())
+        })
+        .await
+    };
+    let (text, (), ()) = tokio::try_join!(
+        wait_unreachable(&cluster, machine),
+        explains("status"),
+        explains("why")
+    )?;
     println!("after {:?}: {text}", cut_at.elapsed());
-    let status = cluster.pm(&["status", "web"]).await?.success()?;
-    let reason = cluster.pm(&["why", "web"]).await?.success()?;
     cluster.wait_for_exactly("web", 1, &[machine]).await?;
     cluster.answers_through(&others, "web").await?;
     let answered = cut_at.elapsed();
@@ -155,10 +168,6 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
         "answered again after {answered:?}; {} requests failed meanwhile: {:?}",
         tally.failed, tally.failures
     );
-    for output in [status.stdout, reason.stdout] {
-        println!("{output}");
-        ensure!(output.contains("cannot be reached from"), "{output}");
-    }
     check_speed("the replacement", answered, Duration::from_secs(60));
     cluster.wait_healthy().await?;
     // Its machine is the emptiest, and avoided; a leader that does not know why finds out.
