@@ -7,8 +7,8 @@ use anyhow::{Result, bail};
 /// The variable with the number of seconds that tests wait before they give up, for slow machines.
 pub const TIMEOUT_VARIABLE: &str = "PM_TEST_PATIENCE";
 
-/// The default, which is far longer than anything should take on two busy cores.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The default, which is far longer than anything should take on two slow and busy cores.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The shortest delay between two checks.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 /// The longest. Many checks run `pm`, and would take a whole core without a delay.

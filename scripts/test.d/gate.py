@@ -15,7 +15,7 @@ from summary import Results
 BUDGET_MINUTES = 65
 # More commits than one piece of work usually has.
 RECENT_COMMITS = 50
-# The tests with released programs, which always run. Those with released data and interfaces are in the default tier.
+# These tests with released programs always run. Those with released data and interfaces are in the default tier.
 COMPATIBILITY = re.compile(r"cluster_admin::releases::|cluster_up::the_fourth_release")
 
 

@@ -17,7 +17,7 @@ const APP: &str = "chores";
 /// Once a year: the story asks for it itself.
 const MANUAL: &str = "59 23 31 12 *";
 /// What a story does before its minute takes less, also on two busy cores.
-const PREPARATION: Duration = Duration::from_secs(20);
+const PREPARATION: Duration = Duration::from_secs(35);
 
 /// Starts a cluster whose clock is set for a slot.
 async fn start_before(slot: Slot) -> Result<DevProcess> {

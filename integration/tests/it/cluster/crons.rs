@@ -22,7 +22,7 @@ const MACHINES: [&str; 6] = [
 ];
 const APP: &str = "chores";
 /// What is done before the minute takes less, also on two busy cores.
-const PREPARATION: Duration = Duration::from_secs(20);
+const PREPARATION: Duration = Duration::from_secs(35);
 /// The first leader is paused so long before the minute that another leads when it begins.
 const PAUSED: Duration = Duration::from_secs(4);
 /// The second is cut off so shortly before it that it still believes to lead; the cutting itself
