@@ -79,7 +79,7 @@ def main() -> int:
     print(f"\n== The gate left out {len(left_out)} tests, {len(late)} of them because its {BUDGET_MINUTES} minutes were over.")
     print("`scripts/check --all` runs them all.")
     results.print()
-    return 0 if has_passed else 1
+    return 0 if has_passed and not results.failed else 1
 
 
 if __name__ == "__main__":
