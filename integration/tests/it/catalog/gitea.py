@@ -27,7 +27,8 @@ def require_hidden(repository: str) -> None:
     """A visitor reaches no part of a public repository, least of all its renderer of markup."""
     visitor = Client()
     visitor.get(f"/{repository}", follow=False).expect(303)
-    visitor.post(f"/{repository}/markup", form={"text": "text"}, follow=False).expect(303)
+    form = visitor.get("/user/login").expect(200).hidden_fields() | {"text": "text"}
+    visitor.post(f"/{repository}/markup", form=form, follow=False).expect(303)
     visitor.get(f"/api/v1/repos/{repository}").expect(403)
 
 
