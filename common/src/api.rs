@@ -103,7 +103,7 @@ pub const DRAINING: &str = "pm-draining";
 pub const RELEASE: &str = "pm-release";
 /// The longest time that a watch or a long poll blocks, in seconds.
 pub const WATCH_SECONDS: u64 = 30;
-/// How many seconds a pacemaker works on a request that does not wait on purpose. Only a very busy machine needs them.
+/// The most seconds for a request that does not wait on purpose. Only a very busy machine needs that long.
 pub const ANSWER_SECONDS: u64 = 60;
 /// The largest JSON body of a request, in bytes. A manifest has at most
 /// [`MANIFEST_MAX_BYTES`](crate::manifest::MANIFEST_MAX_BYTES).

@@ -25,9 +25,9 @@ use crate::transport::http::Http;
 pub(crate) use crate::transport::http::{anonymous_pool, node_pool, plain_pool};
 use crate::transport::route::{Candidate, Route};
 
-/// How long an answer may take if the request can go to another pacemaker, or if its caller repeats it.
+/// The timeout of an answer if the request can go to another pacemaker, or if its caller repeats it.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long it may take otherwise: a busy pacemaker gives up first, and says why.
+/// The timeout at the last pacemaker. It is longer than the pacemaker's own limit, so that its explanation arrives.
 const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(ANSWER_SECONDS + 5);
 /// How long a watch may take in total.
 pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 10);

@@ -67,7 +67,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 const DELAY: Duration = Duration::from_millis(20);
 /// A pacemaker that has been silent for this long will not report its runs.
 const GONE_AFTER: Duration = Duration::from_secs(30);
-/// How long a run waits until the request that it replaces is closed, which takes a moment.
+/// The longest wait for the connection of a replaced run to close. That normally takes a moment.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a failed proposal, and before earlier runs are abandoned again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

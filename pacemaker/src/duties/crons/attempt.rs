@@ -29,10 +29,10 @@ use crate::nodes::one_off::OneOffs;
 use crate::storage::blobs::{CronLogs, LogWriter};
 use crate::wall_clock::WallClock;
 
-/// How long an instance or a node may take to accept a connection if there is another to try. It normally needs
+/// The timeout for connecting to an instance or a node if there is another to try. It normally needs
 /// milliseconds.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
-/// How long the last one may take, because its machine may only be busy.
+/// The timeout for the last instance or node, whose machine may only be busy.
 pub(super) const LAST_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The result of an attempt that was too late, or belonged to another pacemaker, before its first byte.
 pub(super) const NOT_SENT: &str =

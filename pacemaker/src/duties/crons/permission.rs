@@ -13,7 +13,7 @@ use super::stopwatch::Stopwatch;
 use crate::consensus::replica::Replica;
 use crate::raft::Proposer;
 
-/// How often to ask the group if its answers are too old by the time they arrive.
+/// The most attempts to get a confirmation from the group that is still fresh when it arrives.
 const CONFIRMATIONS_MAX: usize = 5;
 
 /// An attempt, and the circumstances of its record.

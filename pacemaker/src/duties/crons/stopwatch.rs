@@ -7,10 +7,10 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::wall_clock::WallClock;
 
-/// How long a decision can be acted on without asking the group again. A process that was paused in between may have
+/// The time for which a decision needs no confirmation from the group. A process that was paused in between may have
 /// been replaced, which it can only see from its clock.
 const FRESH_FOR: Duration = Duration::from_secs(2);
-/// How far the wall clock may be set forward in the meantime. Anything beyond that counts as time that has passed: for
+/// The largest correction of the wall clock that is ignored. Anything beyond that counts as time that has passed: for
 /// a virtual machine that was paused, this is the only clock that shows it.
 const SET_FORWARD_MAX: Duration = Duration::from_secs(3);
 

@@ -30,7 +30,7 @@ const PARTS_AT_ONCE: usize = 2;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long reading one backup may take.
 pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
-/// How long a request is repeated while a person waits for the result.
+/// The time limit for repeating a request while a person waits for the result.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The region for stores that have none.
 const REGION: &str = "us-east-1";

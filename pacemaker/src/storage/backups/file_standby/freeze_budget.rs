@@ -6,7 +6,7 @@ use common::freeze::FREEZE_LIMIT;
 
 /// A freeze is paid off after this many times its length, so an application loses at most 5% of its time.
 const REST_FACTOR: u32 = 20;
-/// What may stay unpaid: two of the longest freezes. So a machine that is busy for a moment delays no round.
+/// The debt that delays no round. It covers two of the longest freezes, as on a machine that is busy for a moment.
 const CREDIT: Duration = FREEZE_LIMIT.saturating_mul(2 * REST_FACTOR);
 
 /// The time that must still pass to pay off recent freezes.
