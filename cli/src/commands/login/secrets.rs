@@ -54,8 +54,7 @@ impl Secrets {
         let mut input = io::stdin().lock().take(limit.saturating_add(2));
         let read = input.read_to_string(&mut text);
         read.map_err(|error| CommandError::file(&self.action, &error))?;
-        let text = text.strip_suffix('\n').unwrap_or(&text);
-        let text = text.strip_suffix('\r').unwrap_or(text);
+        let text = without_line_ending(&text);
         if text.is_empty() || text.len() > VALUE_MAX_BYTES {
             let reason = match text.is_empty() {
                 true => {
@@ -118,5 +117,30 @@ impl Secrets {
         }
         // Any line ending is accepted.
         Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    }
+}
+
+/// Removes the line ending of a single line. A text with several lines stays whole: OpenSSH refuses a key without its
+/// last line break.
+fn without_line_ending(text: &str) -> &str {
+    let line = text.strip_suffix('\n').unwrap_or(text);
+    if line.contains('\n') {
+        return text;
+    }
+    line.strip_suffix('\r').unwrap_or(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_keeps_its_last_line_break_and_a_single_line_does_not() {
+        let texts = ["word\n", "word\r\n", "word", "one\ntwo\n", "one\ntwo"];
+
+        assert_eq!(
+            texts.map(without_line_ending),
+            ["word", "word", "word", "one\ntwo\n", "one\ntwo"]
+        );
     }
 }
