@@ -50,6 +50,14 @@ const DISPOSABLE: [&str; 23] = [
 /// Extensions of such files.
 const DISPOSABLE_FILES: [&str; 6] = ["pyc", "log", "pid", "lock", "tmp", "cache"];
 
+/// Indexes of static files that frameworks write at each start.
+const GENERATED_INDEXES: [&str; 4] = [
+    "staticfiles.json",
+    "webpack-stats.json",
+    "mix-manifest.json",
+    "cache_manifest.json",
+];
+
 /// Directories that compilers, bundlers and Django's `collectstatic` fill.
 const BUILD_OUTPUT: [&str; 10] = [
     "_build",
@@ -290,7 +298,9 @@ fn is_build_output(directory: &Path) -> bool {
 fn is_generated(file: &Path) -> bool {
     let is_below = |names: &[&str]| file.iter().any(|name| is_one_of(Some(name), names));
     let is_code = is_one_of(file.extension(), &GENERATED_FILES);
-    if is_one_of(file.extension(), &DISPOSABLE_FILES) {
+    if is_one_of(file.extension(), &DISPOSABLE_FILES)
+        || is_one_of(file.file_name(), &GENERATED_INDEXES)
+    {
         true
     } else if file.ancestors().any(is_build_output) {
         let owner = strip_sidecar_suffix(file);
@@ -343,6 +353,7 @@ mod tests {
         for file in [
             "dist/files/files.module.js",
             "staticfiles/logo.png",
+            "static/staticfiles.json",
             "static/admin/img/search.svg",
             "public/bundle.css",
         ] {
