@@ -86,7 +86,7 @@ impl Arguments {
                 Err(_) => {}
             }
         }
-        result
+        result.map_err(other_platforms::explain_tail)
     }
 
     fn parse_exactly(words: &[OsString]) -> Result<Self, clap::Error> {

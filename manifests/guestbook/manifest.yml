@@ -18,7 +18,6 @@ application:
 
 instances:
   - name: web
-    quantity: 1
     runtime:
       plugin: paasmaker.runtime.shell
       version: 1

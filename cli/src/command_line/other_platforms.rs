@@ -2,6 +2,8 @@
 //!
 //! Only a command line that `pm` cannot parse gets here, so none of this can change the meaning of a valid one.
 
+use clap::error::{ContextKind, ContextValue};
+
 /// The beginnings of foreign commands, and ours. None of them deletes anything without confirmation.
 const VERBS: [(&str, &str); 21] = [
     ("ps", "status"),
@@ -28,13 +30,28 @@ const VERBS: [(&str, &str); 21] = [
 ];
 
 /// The beginnings of foreign commands without an equivalent, and what to type instead.
-const ADVICE: [(&str, &str); 2] = [
+const ADVICE: [(&str, &str); 5] = [
     (
         "env get",
         "`pm env list APP` shows the variables, except for secrets",
     ),
+    (
+        "backup",
+        "`pm service backup APP SERVICE` backs up a database or files, and `pm cluster backup` the cluster",
+    ),
+    (
+        "restore",
+        "`pm service restore APP SERVICE` restores data, and `pm rollback APP` an earlier release",
+    ),
+    (
+        "ssh",
+        "`pm run APP -- bash` opens a shell, and `pm app exec APP -- bash` opens one in a running instance",
+    ),
     ("exec -it", "`pm run APP -- bash` opens a shell"),
 ];
+
+/// The verbs of `pm env`, which some platforms put after the application.
+const ENV_VERBS: [&str; 6] = ["list", "set", "unset", "import", "export", "pull"];
 
 /// Flags that may be meant for `pm` even after a remote command. Passing them on would run it somewhere else.
 const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
@@ -75,6 +92,12 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     ]
     .concat();
 
+    // `env shop set A=1`
+    if let ["env", application, verb, ..] = &mut line[..]
+        && ENV_VERBS.contains(verb)
+    {
+        std::mem::swap(application, verb);
+    }
     let first = if ["env", "release", "domain", "maintenance"].contains(line.first().unwrap_or(&""))
     {
         2
@@ -112,6 +135,18 @@ pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
     known.next().map(|(_, advice)| *advice)
 }
 
+/// Replaces the tip to pass `--tail` as a value, which is never what the user wants.
+pub(crate) fn explain_tail(mut error: clap::Error) -> clap::Error {
+    if error.get(ContextKind::InvalidArg) == Some(&ContextValue::String("--tail".to_owned())) {
+        let tip = "`pm logs APP --follow` follows the logs, and `--lines N` shows the last ones";
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
+    }
+    error
+}
+
 /// The rest of the words, if they have this beginning.
 fn after<'a>(words: &'a [&'a str], prefix: &str) -> Option<&'a [&'a str]> {
     let (first, rest) = words.split_at_checked(prefix.split(' ').count())?;
@@ -120,13 +155,15 @@ fn after<'a>(words: &'a [&'a str], prefix: &str) -> Option<&'a [&'a str]> {
 
 fn translate_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
     let next = words.iter().skip(1).map(Some).chain([None]);
-    let ours = words.iter().zip(next).map(|(word, next)| match *word {
-        "--json" => "--format=json",
-        "-o" | "--output" => "--format",
-        "-w" => "--workspace",
-        "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => "--lines",
-        "--tail" => "--follow",
-        word => word,
+    let ours = words.iter().zip(next).flat_map(|(word, next)| match *word {
+        "--json" => vec!["--format=json"],
+        "-o" | "--output" => vec!["--format"],
+        "-w" => vec!["--workspace"],
+        "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => vec!["--lines"],
+        "--tail" => vec!["--follow"],
+        word => word
+            .strip_prefix("--tail=")
+            .map_or_else(|| vec![word], |count| vec!["--lines", count]),
     });
     ours.collect()
 }
@@ -151,6 +188,8 @@ mod tests {
             ("config shop -w test", "env list shop --workspace test"),
             ("destroy shop", "delete shop"),
             ("logs --tail 100 shop", "logs shop -n 100"),
+            ("logs shop --tail=5", "logs shop -n 5"),
+            ("env shop set A=1", "env set shop A=1"),
             ("logs --tail -a shop", "logs shop --follow"),
             ("scale web=2 jobs=1 shop", "scale shop web=2 jobs=1"),
             ("run shop ls -w --json", "run shop -- ls -w --json"),
@@ -165,6 +204,12 @@ mod tests {
     fn untranslated_commands_suggest_an_equivalent_or_keep_their_error() {
         for (typed, expected) in [
             ("config", "pm env list"),
+            ("backup", "pm service backup"),
+            ("restore shop", "pm service restore"),
+            ("ssh shop", "pm run APP"),
+            ("status --tail", "pm logs APP --follow"),
+            ("env set shop A = 1", "without spaces"),
+            ("domain add shop https://example.com/shop", "`routes`"),
             ("logs shop --nonsense", "--nonsense"),
             ("status -a", "-a"),
             ("run shop rake --workspace test", "rake"),

@@ -26,7 +26,7 @@ pub(crate) enum DomainVerb {
         /// The application.
         application: ApplicationName,
         /// The hostname, or a wildcard such as '*.example.com'.
-        #[arg(value_parser = value::hostname)]
+        #[arg(value_parser = new_domain)]
         domain: HostPattern,
         /// The instance type that answers [default: the only one that can, or web].
         #[arg(long = "type", value_name = "TYPE")]
@@ -51,6 +51,17 @@ pub(crate) enum DomainVerb {
         #[arg(value_parser = value::hostname)]
         domain: HostPattern,
     },
+}
+
+fn new_domain(text: &str) -> Result<HostPattern, String> {
+    let hostname = value::hostname(text)?;
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    if rest.trim().trim_end_matches('/').contains('/') {
+        return Err(format!(
+            "a domain has no path: write `{hostname}`, or use `routes` in the manifest to serve a path"
+        ));
+    }
+    Ok(hostname)
 }
 
 fn redirect_target(text: &str) -> Result<HostPattern, String> {

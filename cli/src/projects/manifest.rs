@@ -5,6 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use common::application::image::is_reference;
 use common::id::ApplicationName;
 use common::manifest::{self, CheckedManifest, Fault, MANIFEST_MAX_BYTES, Notice};
 use project::{Approach, ComposeSettings, Needs};
@@ -71,8 +72,15 @@ pub(crate) fn read(
     let is_directory = match fs::metadata(path) {
         Ok(metadata) => metadata.is_dir(),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let reason = format!("there is no {}", path.display());
-            return Err(CommandError::new(code::FILE, action, reason));
+            let text = path.to_string_lossy();
+            let error = CommandError::new(code::FILE, action, format!("there is no {text}"));
+            return Err(if is_reference(&text) && !text.contains('.') {
+                error.next(format!(
+                    "for an image, add its tag: `pm deploy {text}:latest`"
+                ))
+            } else {
+                error
+            });
         }
         Err(error) => return Err(failed(&error)),
     };
@@ -273,6 +281,13 @@ instances: []
             "{}",
             error.reason
         );
+    }
+
+    #[test]
+    fn image_without_a_tag_gets_a_hint() {
+        let error = read("test", Path::new("nginx"), None).unwrap_err();
+
+        assert!(error.human().contains("`pm deploy nginx:latest`"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use super::temporary::TemporaryDirectory;
 use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::progress::write_stderr;
 use crate::terminal::session;
 
 pub(crate) use credentials::{Credentials, public_part};
@@ -40,6 +41,8 @@ const ARCHIVES: [(&str, &[&str]); 8] = [
 
 /// The exit code with which `unzip` says that it has finished, but with warnings.
 const UNZIP_WARNING: i32 = 1;
+/// The exit code with which `unzip` says that the list of files, which ends an archive, is missing.
+const UNZIP_INCOMPLETE: i32 = 9;
 
 /// A repository on this machine.
 #[derive(Debug)]
@@ -269,9 +272,19 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source>
     let (program, options) = unpack.split_first().unwrap_or((&"tar", &[]));
     let mut command = Command::new(program);
     command.args(options).arg(&archive).current_dir(&directory);
-    let status = command
-        .status()
+    let output = command
+        .output()
         .map_err(|error| spawn_error(program, &action, &error))?;
+    let status = output.status;
+    if *program == "unzip" && status.code() == Some(UNZIP_INCOMPLETE) {
+        let reason = "it is incomplete, or not a zip archive";
+        return Err(
+            CommandError::new(code::FILE, action, reason).next("create or download it again")
+        );
+    }
+    String::from_utf8_lossy(&output.stderr)
+        .lines()
+        .for_each(|line| write_stderr(&host::printable(line)));
     if *program == "unzip" && status.code() == Some(UNZIP_WARNING) {
         // Windows separates paths with backslashes, which are only worth a warning if all files are intact.
         let mut test = Command::new(program);

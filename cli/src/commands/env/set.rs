@@ -6,7 +6,7 @@ use common::api::settings::SettingChange;
 use common::credentials::references::has_reference;
 use common::id::ApplicationName;
 use common::secret::{Secret, is_secret_name};
-use common::settings::VariableName;
+use common::settings::{VariableName, VariableNameError};
 
 use super::{SettingTarget, change};
 use crate::commands::login::Secrets;
@@ -47,10 +47,16 @@ pub(crate) struct Assignment {
 }
 
 impl std::str::FromStr for Assignment {
-    type Err = common::settings::VariableNameError;
+    type Err = VariableNameError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, value) = match text.split_once('=') {
+            Some((name, _)) if name.is_empty() || name.ends_with(' ') => {
+                return Err(VariableNameError {
+                    found: "=".to_owned(),
+                    reason: "must follow a name: write NAME=VALUE without spaces",
+                });
+            }
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (text, None),
         };

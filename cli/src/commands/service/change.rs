@@ -14,7 +14,7 @@ use super::backup::make_temporary;
 use super::{ServiceTarget, find};
 use crate::commands::job::finish;
 use crate::connection::{Connection, new_application};
-use crate::error::{CommandResult, code};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
@@ -25,9 +25,10 @@ pub(crate) struct CreateArguments {
     application: ApplicationName,
     /// The service's name in the application.
     service: ServiceName,
-    /// The plugin that manifests would name, such as paasmaker.service.postgres, or just postgres.
+    /// The plugin that manifests would name, such as paasmaker.service.postgres, or just postgres [default: the
+    /// service's name].
     #[arg(long)]
-    plugin: PluginName,
+    plugin: Option<PluginName>,
 }
 
 /// Arguments of `pm service attach`.
@@ -76,11 +77,15 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
         plugin,
     } = arguments;
     let action = format!("add the service `{service}` to `{name}`");
+    let plugin = plugin.clone().or_else(|| service.as_str().parse().ok());
     let request = ServiceRequest {
         workspace: connection.workspace.clone(),
         application: name.clone(),
         service: service.clone(),
-        plugin: plugin.clone(),
+        plugin: plugin.ok_or_else(|| {
+            CommandError::usage(&action, "its name does not say what it is")
+                .next("add --plugin, such as `--plugin postgres`")
+        })?,
     };
     new_application::warn_if_new(connection, name).await;
     let added = connection.change(&ADD, (), &request, &action).await?;
