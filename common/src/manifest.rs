@@ -19,6 +19,7 @@ pub mod tree;
 
 mod check;
 mod cross_checks;
+mod document;
 mod excerpt;
 pub mod extensions;
 mod fault;
@@ -49,6 +50,7 @@ use crate::secret::SecretFormat;
 use crate::text::EncodingError;
 
 pub use check::{is_reserved_variable, variable_name};
+pub use document::read_document;
 pub use render::render_faults;
 pub use schema::schema;
 pub use settings::{Setting, SettingValue, settings};

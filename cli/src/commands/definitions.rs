@@ -61,10 +61,9 @@ pub(crate) async fn export(connection: &Connection, arguments: &ExportArguments)
 
 pub(crate) async fn apply(connection: &Connection, arguments: &ApplyArguments) -> CommandResult {
     let action = format!("apply {}", arguments.file.display());
-    let document = serde_saphyr::from_str(&text_file::read_page(&arguments.file)?);
-    let document = document.map_err(|error| {
-        let reason = error.to_string();
-        CommandError::new(code::FILE, &action, reason.trim_start_matches("error: "))
+    let text = text_file::read_page(&arguments.file)?;
+    let document = common::manifest::read_document(&text).map_err(|faults| {
+        CommandError::faults(code::FILE, &action, &arguments.file, &text, faults)
     })?;
     let request = ApplyRequest {
         workspace: connection.workspace.clone(),
@@ -83,4 +82,61 @@ pub(crate) async fn apply(connection: &Connection, arguments: &ApplyArguments) -
         }
         .to_owned()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::api::documents::Document;
+    use common::manifest::read_document;
+
+    #[test]
+    fn mistakes_in_a_definition_are_named_with_their_place_in_plain_words() {
+        for (line, path, message) in [
+            (
+                "variables: {TITLE: }",
+                "variables.TITLE",
+                "expected a text; write \"\" for an empty one",
+            ),
+            (
+                "quantities: {web: two}",
+                "quantities.web",
+                "expected a whole number",
+            ),
+            ("keep: uploads", "keep", "expected a list"),
+            (
+                "domains: {a.test: {}}",
+                "domains[`a.test`]",
+                "`type` is missing",
+            ),
+            (
+                "varaibles: {}",
+                "varaibles",
+                "`varaibles` is not known here; did you mean `variables`?",
+            ),
+        ] {
+            let text = format!("applications:\n  shop:\n    {line}\n");
+
+            let fault = read_document::<Document>(&text).unwrap_err().remove(0);
+
+            let path = format!("applications.shop.{path}");
+            let found = (fault.line, fault.path, fault.message);
+            assert_eq!(found, (3, path, message.to_owned()));
+        }
+    }
+
+    #[test]
+    fn export_is_read_back_and_numbers_are_accepted_as_texts() {
+        let text = "applications: {shop: {variables: {N: 007, YES: yes, LINES: \"a\\n b\\n\"}, login: yes, \
+            error_pages: {503: '<p>'}, stopped: all, crons: [{name: a, runspec: '@daily', uri: /}]}}";
+
+        let document: Document = read_document(text).unwrap();
+
+        let shop = document.applications.values().next().unwrap();
+        assert_eq!(
+            [&shop.variables["N"], &shop.variables["YES"]],
+            ["007", "yes"]
+        );
+        let exported = serde_saphyr::to_string(&document).unwrap();
+        assert_eq!(read_document(&exported), Ok(document));
+    }
 }

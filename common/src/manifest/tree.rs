@@ -10,7 +10,7 @@ mod tag;
 
 use std::rc::Rc;
 
-pub(super) use build::build;
+pub(super) use build::{build, build_larger};
 
 use cost::Cost;
 
@@ -46,7 +46,7 @@ pub(crate) enum Content {
 }
 
 /// A scalar as written. Its meaning depends on the type that is expected.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Scalar {
     /// The text, without quotes.
     pub text: String,

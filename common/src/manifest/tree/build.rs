@@ -20,6 +20,15 @@ use super::{Content, Entry, Node, Position, Scalar};
 
 /// Reads `text` as one YAML document. Returns `None` if a fault ended the work, or if the document is empty.
 pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
+    build_larger(text, 1, faults)
+}
+
+/// Does the same for a document that may be `factor` times as large as a manifest.
+pub(in super::super) fn build_larger(
+    text: &str,
+    factor: usize,
+    faults: &mut Faults,
+) -> Option<Rc<Node>> {
     let mut options = granit_parser::options! {
         emit_comments: false,
         // One more than our limit, so that ours is reached first and named in the message.
@@ -27,7 +36,7 @@ pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node
         block_nesting_limit: DEPTH_MAX.saturating_add(1),
     };
     options.set_emit_comments(false);
-    let mut builder = Builder::new(faults);
+    let mut builder = Builder::new(faults, factor);
     for event in Parser::new_from_str_with_options(text, options) {
         let outcome = match event {
             Ok((event, span)) => builder.event(event, position_of(&span.start)),
@@ -147,11 +156,15 @@ struct Builder<'faults> {
     root: Option<Rc<Node>>,
     documents: usize,
     spent: Cost,
+    nodes_max: usize,
+    bytes_max: usize,
 }
 
 impl<'faults> Builder<'faults> {
-    fn new(faults: &'faults mut Faults) -> Self {
+    fn new(faults: &'faults mut Faults, factor: usize) -> Self {
         Self {
+            nodes_max: NODES_MAX.saturating_mul(factor),
+            bytes_max: EXPANDED_MAX_BYTES.saturating_mul(factor),
             faults,
             anchors: BTreeMap::new(),
             marked: BTreeMap::new(),
@@ -253,14 +266,16 @@ impl<'faults> Builder<'faults> {
         if self.open.len().saturating_add(cost.height) > DEPTH_MAX {
             return stop(too_deep());
         }
-        if self.spent.nodes > NODES_MAX {
+        if self.spent.nodes > self.nodes_max {
             return stop(format!(
-                "the document has more than {NODES_MAX} values, with all aliases expanded"
+                "the document has more than {} values, with all aliases expanded",
+                self.nodes_max
             ));
         }
-        if self.spent.bytes > EXPANDED_MAX_BYTES {
+        if self.spent.bytes > self.bytes_max {
             return stop(format!(
-                "the document has more than {EXPANDED_MAX_BYTES} bytes of text, with all aliases expanded"
+                "the document has more than {} bytes of text, with all aliases expanded",
+                self.bytes_max
             ));
         }
         Ok(())
