@@ -11,6 +11,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::{fmt, io};
 
+use common::api::ProblemCode;
 use common::id::JobId;
 use common::manifest::{Fault, render_faults};
 use host::{error_chain, printable};
@@ -54,6 +55,8 @@ pub(crate) mod code {
     pub(crate) const NOT_CONFIRMED: &str = "not_confirmed";
     /// The cluster has problems.
     pub(crate) const PROBLEMS: &str = "problems";
+    /// The user pressed Ctrl-C.
+    pub(crate) const INTERRUPTED: &str = "interrupted";
     /// A user aborted the job.
     pub(crate) const JOB_ABORTED: &str = "job_aborted";
     /// The name does not exist.
@@ -200,7 +203,7 @@ impl CommandError {
     /// Adds a sentence to the advice if the error is that no leader could be reached.
     pub(crate) fn without_leader(self, sentence: &str) -> Self {
         match &self.next {
-            Some(next) if [code::UNREACHABLE, "no_leader"].contains(&self.code.as_str()) => {
+            Some(next) if self.code == code::UNREACHABLE || self.code == ProblemCode::NoLeader => {
                 let next = format!("{next}. {sentence}");
                 self.next(next)
             }
@@ -258,12 +261,12 @@ impl CommandError {
         };
         let mut result = Self::new(&problem.code, action, problem.message());
         result.faults.clone_from(&problem.faults);
-        if problem.code == "login_refused" {
+        if problem.code == ProblemCode::LoginRefused {
             // The message already says what to do.
-        } else if problem.code == "path_not_found" {
+        } else if problem.code == ProblemCode::PathNotFound {
             result.next =
                 Some("the cluster may run an older pm than this one: upgrade it".to_owned());
-        } else if problem.code == "forbidden" {
+        } else if problem.code == ProblemCode::Forbidden {
             result.next = Some(
                 "ask an administrator for a role (`pm user role`), or log in with another token"
                     .to_owned(),

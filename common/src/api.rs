@@ -78,7 +78,7 @@ pub use self::nodes::{
     NodeView,
 };
 pub use self::packages::UPLOAD_LENGTH;
-pub use self::problem::{PROBLEM_CONTENT_TYPE, Problem};
+pub use self::problem::{PROBLEM_CONTENT_TYPE, Problem, ProblemCode};
 pub use self::why::{Explanation, ReasonQuery};
 pub use self::workspaces::CreateWorkspace;
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::api::JoinAnswer;
+use common::api::ProblemCode;
 use common::join_token::JoinToken;
 use common::node::{NodeDescription, Role};
 use host::error_chain;
@@ -53,7 +54,7 @@ pub async fn run(
     let mut joined = request_join(&token, &plan.description(&record.key)).await;
     if settings.roles.is_none() {
         for roles in FEWER_ROLES {
-            if !joined.as_ref().is_err_and(is_role_denied) {
+            if !joined.as_ref().is_err_and(is_token_refused) {
                 break;
             }
             plan.roles = roles.iter().copied().collect();
@@ -102,13 +103,13 @@ async fn request_join(
     }
 }
 
-/// True if the token is valid, but not for these roles. All refusals of a token have the same code.
-fn is_role_denied(error: &JoinError) -> bool {
+/// True if the token is refused, perhaps only for these roles. Asking again with fewer roles does no harm.
+fn is_token_refused(error: &JoinError) -> bool {
     let JoinError::Refused(error) = error else {
         return false;
     };
     let problem = error.problem();
-    problem.is_some_and(|one| one.code == "token_refused" && one.detail.contains("the roles"))
+    problem.is_some_and(|one| one.code == ProblemCode::TokenRefused)
 }
 
 fn is_retryable(error: &JoinError) -> bool {

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use common::api::JoinTokenCreated;
+use common::api::ProblemCode;
 use common::api::cluster::REMOVE_MEMBER;
 use common::id::NodeId;
 use common::node::Role;
@@ -171,7 +172,7 @@ async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
         )
         .await
         .map_err(|error| {
-            if error.code == "member_not_found" {
+            if error.code == ProblemCode::MemberNotFound {
                 error.next("`pm cluster status` shows the pacemakers of the group")
             } else {
                 error

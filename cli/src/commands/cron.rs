@@ -6,6 +6,7 @@ mod list;
 mod run;
 
 use clap::{Args, Subcommand};
+use common::api::ProblemCode;
 use common::api::crons::{RESUME, SUSPEND};
 use common::api::{ApplicationView, CronRequest};
 use common::id::{ApplicationName, RunId};
@@ -107,7 +108,7 @@ async fn log(connection: &Connection, run: RunId) -> CommandResult {
         .await
         .map_err(connection.failed(format!("read the log of run {run}")))
         .map_err(|error| {
-            if error.code == "cron_run_not_found" {
+            if error.code == ProblemCode::CronRunNotFound {
                 error.next("`pm cron history APP` lists the runs with a log")
             } else {
                 error
@@ -154,7 +155,7 @@ async fn read_log(connection: &Connection, run: RunId) -> Result<Log, pacemaker_
 
 /// If there is no such cron, points to the list of crons.
 fn suggest_list(error: CommandError, view: &ApplicationView) -> CommandError {
-    if error.next.is_none() && error.code == "cron_not_found" {
+    if error.next.is_none() && error.code == ProblemCode::CronNotFound {
         return error.next(format!(
             "`pm cron list {}` lists its crons",
             typed_application(view)

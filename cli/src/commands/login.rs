@@ -9,6 +9,7 @@ use std::io::IsTerminal as _;
 use agent::now;
 use clap::{Args, ValueHint};
 use common::api::ClusterView;
+use common::api::ProblemCode;
 use common::api::sessions::LOG_OUT;
 use common::digest::Digest;
 use common::user::UserName;
@@ -165,7 +166,8 @@ pub(crate) async fn end(connection: &Connection) -> CommandResult {
     let is_logged_out = |error: &pacemaker_client::Error| {
         // Tokens for programs remain valid; only this machine forgets them.
         let problem = error.problem();
-        problem.is_some_and(|problem| problem.status == 401 || problem.code == "no_session")
+        problem
+            .is_some_and(|problem| problem.status == 401 || problem.code == ProblemCode::NoSession)
     };
     match ended {
         Err(error) if !is_logged_out(&error) => {

@@ -4,6 +4,7 @@ mod drain;
 mod remove;
 
 use clap::Subcommand;
+use common::api::ProblemCode;
 use common::api::network::{PublicAddresses, SET_ADDRESSES};
 use common::api::nodes::{LIST, UNDRAIN};
 use common::api::{NodeEntry, NodeView};
@@ -138,7 +139,7 @@ async fn view(connection: &Connection, node: NodeId, action: &str) -> CommandRes
 }
 
 fn suggest_list(error: CommandError) -> CommandError {
-    if error.code == "node_not_found" {
+    if error.code == ProblemCode::NodeNotFound {
         error.next("`pm node list` lists the nodes")
     } else {
         error

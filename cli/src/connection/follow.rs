@@ -93,7 +93,7 @@ async fn full_output(connection: &Connection, job: &Job) -> Option<String> {
 
 fn interruption(job: JobId, action: &str) -> CommandError {
     CommandError::new(
-        "interrupted",
+        code::INTERRUPTED,
         format!("wait to {action}"),
         "it was interrupted; the job continues in the cluster",
     )

@@ -1,5 +1,6 @@
 //! Serializes changes of an application: each waits until the previous one is done.
 
+use common::api::ProblemCode;
 use common::id::{ApplicationName, Generation};
 
 use crate::connection::Connection;
@@ -15,7 +16,10 @@ pub(crate) async fn when_idle<T>(
 ) -> CommandResult<T> {
     loop {
         let answer = send().await;
-        if !answer.as_ref().is_err_and(|error| error.code == "busy") {
+        if !answer
+            .as_ref()
+            .is_err_and(|error| error.code == ProblemCode::Busy)
+        {
             return answer;
         }
         // The job may have ended in the meantime.

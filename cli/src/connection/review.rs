@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
+use common::api::ProblemCode;
 use common::api::comparison::{Difference, DryRun};
 use common::api::{Endpoint, Form, Names, NoQuery};
 use host::printable;
@@ -38,7 +39,7 @@ impl Connection {
                 if !self.review.is_dry_run
                     && error
                         .problem()
-                        .is_some_and(|problem| problem.code == "path_not_found") =>
+                        .is_some_and(|problem| problem.code == ProblemCode::PathNotFound) =>
             {
                 Ok(None)
             }

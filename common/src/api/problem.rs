@@ -34,3 +34,67 @@ impl Problem {
         }
     }
 }
+
+macro_rules! codes {
+    ($($(#[$doc:meta])* $name:ident = $text:literal,)+) => {
+        /// The codes of problems that our own programs act on. Compare [`Problem::code`] with them: it stays a text,
+        /// because later versions add codes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum ProblemCode {
+            $($(#[$doc])* $name,)+
+        }
+
+        impl ProblemCode {
+            /// The code as it is sent.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$name => $text,)+
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    /// The body does not fit its schema. Older pacemakers answer this to a newer field.
+    BodyInvalid = "body_invalid",
+    /// The application has another job.
+    Busy = "busy",
+    /// The request confirms a comparison that is out of date.
+    ComparisonStale = "comparison_stale",
+    /// There is no such cron.
+    CronNotFound = "cron_not_found",
+    /// There is no such run of a cron.
+    CronRunNotFound = "cron_run_not_found",
+    /// The caller lacks a role.
+    Forbidden = "forbidden",
+    /// The login is not valid.
+    LoginRefused = "login_refused",
+    /// The node is not a pacemaker.
+    MemberNotFound = "member_not_found",
+    /// The pacemakers have no leader.
+    NoLeader = "no_leader",
+    /// The token is not that of a session.
+    NoSession = "no_session",
+    /// There is no such node.
+    NodeNotFound = "node_not_found",
+    /// The calling node was removed from the cluster.
+    NodeRemoved = "node_removed",
+    /// An upload or a log continues at another offset.
+    OffsetMismatch = "offset_mismatch",
+    /// The package must be uploaded first.
+    PackageNotFound = "package_not_found",
+    /// There is no such endpoint, perhaps because the pacemaker is older.
+    PathNotFound = "path_not_found",
+    /// Some pacemakers are too old for the request.
+    ReleaseNotInForce = "release_not_in_force",
+    /// The join token is not valid, or does not grant the roles.
+    TokenRefused = "token_refused",
+}
+
+impl PartialEq<ProblemCode> for String {
+    fn eq(&self, code: &ProblemCode) -> bool {
+        self == code.as_str()
+    }
+}

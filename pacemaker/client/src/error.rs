@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::io;
 
 use common::api::Problem;
+use common::api::ProblemCode;
 
 /// A failed request.
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +87,7 @@ impl Error {
     #[must_use]
     pub fn is_removal(&self) -> bool {
         self.problem()
-            .is_some_and(|problem| problem.code == "node_removed")
+            .is_some_and(|problem| problem.code == ProblemCode::NodeRemoved)
     }
 
     /// The HTTP status, if the pacemaker refused.

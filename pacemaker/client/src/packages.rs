@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::api::ProblemCode;
 use common::api::{UPLOAD_LENGTH, UPLOAD_OFFSET, packages};
 use common::assignment::PackageReference;
 use common::digest::Digest;
@@ -93,7 +94,9 @@ impl Client {
                 }
                 Ok(Stored::Part(_)) => None,
                 // Another upload of the same package is further along.
-                Err(Error::Refused { ref problem, .. }) if problem.code == "offset_mismatch" => {
+                Err(Error::Refused { ref problem, .. })
+                    if problem.code == ProblemCode::OffsetMismatch =>
+                {
                     None
                 }
                 Err(error) => Some(error),

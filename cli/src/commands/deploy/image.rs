@@ -1,6 +1,7 @@
 //! `pm deploy IMAGE`: changes the image of an application, or deploys a manifest that names nothing else.
 
 use common::api::ApplicationView;
+use common::api::ProblemCode;
 use common::api::definitions::{SET, SetRequest};
 use common::application::image::{is_reference, repository};
 use common::id::ApplicationName;
@@ -85,7 +86,8 @@ pub(super) async fn run(
         match update(&connection, reference, arguments, before).await {
             // An older cluster can only replace the whole manifest.
             Err(error)
-                if ["path_not_found", "release_not_in_force"].contains(&error.code.as_str())
+                if (error.code == ProblemCode::PathNotFound
+                    || error.code == ProblemCode::ReleaseNotInForce)
                     && matching.is_none_or(|one| !one.interpolates) => {}
             result => return result,
         }

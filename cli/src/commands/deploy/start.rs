@@ -1,5 +1,6 @@
 //! Starts a deployment when it is its turn, and uploads the package if necessary.
 
+use common::api::ProblemCode;
 use common::api::{DeployRequest, JobStarted};
 use common::id::ApplicationName;
 
@@ -109,13 +110,13 @@ impl Start<'_> {
 /// True if the cluster has not been upgraded yet, and does not know origins or revisions.
 fn is_unknown_field(error: &pacemaker_client::Error) -> bool {
     let problem = error.problem();
-    problem.is_some_and(|problem| problem.code == "body_invalid")
+    problem.is_some_and(|problem| problem.code == ProblemCode::BodyInvalid)
 }
 
 fn is_unknown_package(error: &pacemaker_client::Error) -> bool {
     error
         .problem()
-        .is_some_and(|problem| problem.code == "package_not_found")
+        .is_some_and(|problem| problem.code == ProblemCode::PackageNotFound)
 }
 
 /// The error if another deployment was faster.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueHint};
+use common::api::ProblemCode;
 use common::api::ssh_keys::{ADD, LIST, NewSshKey, REMOVE, SshKeyView};
 use common::id::TokenId;
 use common::user::UserName;
@@ -70,7 +71,7 @@ async fn add(connection: &Connection, file: &Path, user: Option<UserName>) -> Co
         .change(&ADD, (), &new, &action)
         .await
         .map_err(|error| {
-            if error.code == "no_session" {
+            if error.code == ProblemCode::NoSession {
                 error.next("name the user with --user NAME; `pm user invite NAME` creates one")
             } else {
                 error

@@ -140,7 +140,7 @@ impl LostService<'_> {
     /// Prints a failure, so that the next source can be tried. Only Ctrl-C ends the whole restore.
     fn report(&self, outcome: CommandResult<ServiceView>) -> CommandResult<Option<ServiceView>> {
         match outcome {
-            Err(error) if error.code != "interrupted" => {
+            Err(error) if error.code != code::INTERRUPTED => {
                 self.connection.inform(&format!(
                     "notice: could not {}: {}",
                     error.action, error.reason
