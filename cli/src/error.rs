@@ -13,6 +13,7 @@ use std::{fmt, io};
 
 use common::api::ProblemCode;
 use common::id::JobId;
+use common::job::JobFailure;
 use common::manifest::{Fault, render_faults};
 use host::{error_chain, printable};
 use pacemaker_client::ROUTER_ANSWERED;
@@ -103,6 +104,9 @@ pub(crate) struct ErrorDetails {
     /// The job that failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) job: Option<JobId>,
+    /// The failure of that job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failure: Option<JobFailure>,
     /// The exit code of the process.
     #[serde(skip)]
     pub(crate) exit_code: u8,
@@ -139,6 +143,7 @@ impl CommandError {
             faults: Vec::new(),
             rendered: String::new(),
             job: None,
+            failure: None,
             exit_code: EXIT_FAILED,
             is_reported: false,
         }))

@@ -66,6 +66,42 @@ pub struct Failure {
     /// The last lines of the output, at most [`OUTPUT_TAIL_MAX_BYTES`]. Invalid UTF-8 is replaced.
     #[serde(default)]
     pub output_tail: String,
+    /// The facts in the message that programs act on.
+    #[serde(default, skip_serializing_if = "FailureFields::is_empty")]
+    pub fields: FailureFields,
+}
+
+/// The facts of a failure that programs act on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FailureFields {
+    /// The port on which the process serves HTTP instead of its assigned port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_port: Option<u16>,
+    /// True if the process listens only on a loopback address, where no requests arrive.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_loopback: bool,
+}
+
+impl FailureFields {
+    /// True if the failure has none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl Failure {
+    /// A failure without output or fields.
+    #[must_use]
+    pub fn new(code: FailureCode, message: impl Into<String>) -> Self {
+        Self {
+            code,
+            message: message.into(),
+            output_tail: String::new(),
+            fields: FailureFields::default(),
+        }
+    }
 }
 
 /// How much output a failure includes: about a screen.

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ApplicationId, InstanceId, JobId, VersionId, VersionNumber};
+use crate::instance::FailureFields;
 use crate::time::Timestamp;
 
 /// The kind of a job.
@@ -145,6 +146,24 @@ pub struct JobFailure {
     /// The instance that failed, if there was one.
     #[serde(default)]
     pub instance: Option<InstanceId>,
+    /// The facts in the message that programs act on.
+    #[serde(default, skip_serializing_if = "FailureFields::is_empty")]
+    pub fields: FailureFields,
+}
+
+impl JobFailure {
+    /// A failure of the job itself, without an instance or output.
+    #[must_use]
+    pub fn new(step: StepName, code: &str, message: String) -> Self {
+        Self {
+            step,
+            code: code.to_owned(),
+            message,
+            output_tail: String::new(),
+            instance: None,
+            fields: FailureFields::default(),
+        }
+    }
 }
 
 impl Job {

@@ -6,11 +6,7 @@ use common::instance::{Failure, FailureCode};
 
 /// A failure without output.
 pub(crate) fn failure(code: FailureCode, message: impl Into<String>) -> Failure {
-    Failure {
-        code,
-        message: message.into(),
-        output_tail: String::new(),
-    }
+    Failure::new(code, message)
 }
 
 /// A failure with an error and all its causes.

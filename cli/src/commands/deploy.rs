@@ -492,7 +492,7 @@ async fn await_deployment(
             }
             followed => followed,
         };
-        let view = match followed.map_err(package::hint_at_old_cluster) {
+        let view = match followed.map_err(crate::older_clusters::hint_at_old_cluster) {
             Ok(view) => view,
             Err(error) => return Err(first_start::explain(connection, application, error).await),
         };

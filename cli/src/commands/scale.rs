@@ -205,11 +205,7 @@ mod tests {
             port: None,
             pid: None,
             restarts: CRASH_LOOP_RESTARTS,
-            failure: Some(Failure {
-                code: FailureCode::Exited,
-                message: "exited with code 7".to_owned(),
-                output_tail: String::new(),
-            }),
+            failure: Some(Failure::new(FailureCode::Exited, "exited with code 7")),
             since: Timestamp(0),
             unreachable_from: Vec::new(),
             unready: None,

@@ -126,6 +126,7 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     ))
     .job(job);
     error.output.clone_from(&failure.output_tail);
+    error.failure = Some(failure.clone());
     error
 }
 

@@ -53,17 +53,11 @@ pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
     rules.iter().find_map(|rule| rule(failed))
 }
 
-/// The port that a program insists on, or any port if it only needs a network of its own.
+/// The port that a program insists on, by its output.
 #[must_use]
 pub fn fixed_port(output: &str) -> Option<u16> {
-    let other =
-        pattern!(r"serves HTTP on port (\d+) instead|listen E(?:ADDRINUSE|ACCES)[^\n]*:(\d+)\b");
-    let port = capture(other, output).and_then(|port| port.parse().ok());
-    port.or_else(|| {
-        pattern!(r"listens only on (127\.0\.0\.1|\[::1\]):")
-            .is_match(output)
-            .then_some(8080)
-    })
+    let refused = pattern!(r"listen E(?:ADDRINUSE|ACCES)[^\n]*:(\d+)\b");
+    capture(refused, output)?.parse().ok()
 }
 
 /// True for a page that a framework shows in debug mode.

@@ -375,6 +375,9 @@ pub struct ServiceView {
     /// The cost of losing its machine, and the commands that help.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub risk: Option<String>,
+    /// The end of `risk` that says how to reduce it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub risk_advice: Option<String>,
     /// The job that is working on its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,

@@ -1,5 +1,6 @@
 //! The cluster as outsiders see it: its firewall, the public addresses of its nodes, and its records in the DNS.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use schemars::JsonSchema;
@@ -71,6 +72,9 @@ pub struct NetworkView {
     pub pending_nodes: Vec<String>,
     /// The problems, one sentence each.
     pub problems: Vec<String>,
+    /// The nodes that could not close their ports, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failures: BTreeMap<NodeId, String>,
 }
 
 /// A change of the firewall, the encryption or the address records. Omitted settings stay as they are.

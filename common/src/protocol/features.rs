@@ -158,7 +158,9 @@ features! {
         BucketVersions: "noting that a bucket keeps versions",
         MongoDb: "MongoDB",
     ],
-    5 => [],
+    5 => [
+        FailureFields: "the fields of failures",
+    ],
 }
 
 impl Feature {

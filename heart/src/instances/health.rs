@@ -399,7 +399,9 @@ fn wrong_address(at: SocketAddr, addresses: &[IpAddr], bind_option: Option<&str>
         "the application listens only on {}, but requests arrive at {at}: let it bind {all}{option}",
         bound.join(" and ")
     );
-    failure(FailureCode::NotListening, text)
+    let mut failure = failure(FailureCode::NotListening, text);
+    failure.fields.is_on_loopback = addresses.iter().all(IpAddr::is_loopback);
+    failure
 }
 
 fn port_taken(port: u16) -> Failure {

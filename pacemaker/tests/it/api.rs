@@ -66,6 +66,7 @@ async fn large_report_in_which_every_instance_failed_is_accepted() {
             code: FailureCode::Exited,
             message: "it ended".to_owned(),
             output_tail: "\u{1b}".repeat(OUTPUT_TAIL_MAX_BYTES),
+            fields: common::instance::FailureFields::default(),
         }),
         unready: None,
         usage: None,

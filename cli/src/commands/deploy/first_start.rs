@@ -8,6 +8,7 @@ use common::api::applications::RESTART;
 use common::api::definitions::{SET, SetRequest};
 use common::api::{ApplicationView, JobView};
 use common::id::ApplicationName;
+use common::job::JobFailure;
 use pacemaker_client::LogPosition;
 use project::Failed;
 use reqwest::redirect::Policy;
@@ -18,8 +19,11 @@ use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
 use crate::error::{CommandError, CommandResult, code};
+use crate::older_clusters;
 use crate::terminal::suggestion::typed_application;
 
+/// The port of a program that reads PORT, but listens only on the loopback interface.
+const ANY_PORT: u16 = 8080;
 /// The longest wait for a page. A slower one is not necessarily broken.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The most redirects from the front page, which often leads to a login.
@@ -35,8 +39,7 @@ pub(super) async fn retry_on_own_port(
     name: &ApplicationName,
     error: CommandError,
 ) -> CommandResult<JobView> {
-    let port = project::fixed_port(&format!("{}\n{}", error.reason, error.output));
-    let Some(port) = port.filter(|_| error.code == code::JOB_FAILED) else {
+    let Some(port) = error.failure.as_ref().and_then(own_port) else {
         return Err(error);
     };
     let (view, action) = (connection.application(name).await?, &error.action);
@@ -70,6 +73,19 @@ pub(super) async fn retry_on_own_port(
     ));
     let started = connection.change(&RESTART, view.id, &(), action).await?;
     follow(connection, started.job, action).await
+}
+
+/// The port that a program insists on, or any port if it only needs a network of its own.
+fn own_port(failure: &JobFailure) -> Option<u16> {
+    let fields = if failure.fields.is_empty() {
+        older_clusters::failure_fields(&failure.message)
+    } else {
+        failure.fields
+    };
+    let port = fields
+        .other_port
+        .or_else(|| project::fixed_port(&failure.output_tail));
+    port.or_else(|| fields.is_on_loopback.then_some(ANY_PORT))
 }
 
 /// Puts the remedy first if the output of a failed deployment shows one.

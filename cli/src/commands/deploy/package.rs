@@ -26,14 +26,6 @@ const GIT_IGNORED_LISTED: usize = 3;
 /// The most notices about rules of a site; the site's log has all of them.
 const FORBIDDEN_LISTED: usize = 10;
 
-/// How nodes of the first release refuse packages that this release supports.
-const REFUSALS_OF_FIRST_RELEASE: [&str; 4] = [
-    "is a link that leads out of the package",
-    "uncompressed bytes for each compressed one",
-    "which is outside the packed directory",
-    "is a socket, pipe or device, which cannot be packed",
-];
-
 /// A packed directory, kept until it is dropped.
 pub(super) struct Package {
     pub(super) reference: PackageReference,
@@ -250,35 +242,5 @@ fn pack_error(action: &str, error: &PackError) -> CommandError {
             "list what the application does not need in {PMIGNORE}, one pattern per line"
         )),
         _ => failure,
-    }
-}
-
-/// Explains the refusal of a package that this release supports: some nodes have not been upgraded yet.
-pub(super) fn hint_at_old_cluster(error: CommandError) -> CommandError {
-    let mut refusals = REFUSALS_OF_FIRST_RELEASE.iter();
-    if !refusals.any(|words| error.reason.contains(words)) {
-        return error;
-    }
-    error.next(format!(
-        "upgrade the nodes with an older version of pm, which does not support this, or add it to {PMIGNORE}"
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refusal_by_an_outdated_node_suggests_an_upgrade() {
-        let next = |reason: &str| {
-            let error =
-                CommandError::new(code::JOB_FAILED, "deploy `shop`", reason).next("`pm why`");
-            hint_at_old_cluster(error).next.clone().unwrap()
-        };
-
-        let refused = "step `register` failed (package_refused): the package is refused: \
-                       `.venv/bin/python3` is a link that leads out of the package";
-        assert!(next(refused).starts_with("upgrade the nodes"));
-        assert_eq!(next("the package is damaged"), "`pm why`");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::api::certificates::ROUTERS_NOT_READY;
 use common::network::{self, is_private};
 use common::node::{Node, NodeState, Role};
 use common::public_url::RouterPorts;
@@ -152,7 +153,7 @@ async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, Stri
             .find(|one| one.name == name || directory == Some(Some(&one.name)));
         // The routers need a moment to receive a new account.
         let missing = missing
-            .filter(|one| Instant::now() >= deadline || !one.why.contains("have not received"));
+            .filter(|one| Instant::now() >= deadline || !one.why.contains(ROUTERS_NOT_READY));
         match (
             names.any(|one| one == name || *one == wildcard),
             directory,

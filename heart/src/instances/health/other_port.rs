@@ -48,7 +48,9 @@ pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
             let text = format!(
                 "the process did not listen on port {assigned}, and serves HTTP on port {port} instead: read the port from the variable PORT, or set `port: {port}`. If it opens the right one later, set a `start_timeout` above {USUAL_TIMEOUT}"
             );
-            return failure(FailureCode::NotListening, text);
+            let mut failure = failure(FailureCode::NotListening, text);
+            failure.fields.other_port = Some(port);
+            return failure;
         }
     }
 }

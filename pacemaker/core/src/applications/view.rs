@@ -197,6 +197,7 @@ impl State {
         let view = |service: &ServiceSpec| {
             let server = self.server_of(application.id, &service.name);
             let backups = application.backups.get(&service.name);
+            let risk = self.risk_of(application, &service.name);
             ServiceView {
                 name: service.name.clone(),
                 plugin: service.plugin.clone(),
@@ -227,7 +228,8 @@ impl State {
                     .and_then(|backups| backups.wanted.as_ref().map(BackupOrder::task)),
                 ended: backups.and_then(|backups| backups.ended.clone()),
                 copies: self.copies_of(application, &service.name),
-                risk: self.risk_of(application, &service.name),
+                risk_advice: risk.as_ref().and_then(|risk| risk.advice.clone()),
+                risk: risk.map(|risk| risk.describe()),
                 job: self.job_of_service(application.id, &service.name),
             }
         };

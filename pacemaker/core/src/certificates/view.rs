@@ -66,6 +66,12 @@ impl State {
     /// What people must do before certificates expire, one sentence each.
     #[must_use]
     pub fn problems_of_certificates(&self, now: Timestamp) -> Vec<String> {
+        let expiring = self.expiring_certificates(now).into_iter();
+        expiring.map(|(_, sentence)| sentence).collect()
+    }
+
+    /// The same sentences, each after the hostnames of its certificate.
+    pub(crate) fn expiring_certificates(&self, now: Timestamp) -> Vec<(String, String)> {
         let wanted = self.certified_hostnames();
         let is_needed = |known: &KnownCertificate| wanted.iter().any(|name| known.covers(name));
         let used = self.certificates.in_use();
@@ -84,11 +90,9 @@ impl State {
                     "`pm domain cert authority` chooses who signs the next one".to_owned()
                 }
             };
-            format!(
-                "The certificate of {} expires at {}, and {next}.",
-                names.join(", "),
-                known.until
-            )
+            let (names, until) = (names.join(", "), known.until);
+            let sentence = format!("The certificate of {names} expires at {until}, and {next}.");
+            (names, sentence)
         });
         sentences.collect()
     }

@@ -1,5 +1,7 @@
 //! Decides who may reach the ports of instances and databases. Each heart enforces it on its machine.
 
+use std::collections::BTreeMap;
+
 use common::api::network::{NetworkChange, NetworkView};
 use common::id::NodeId;
 use common::network::{self, Network};
@@ -172,6 +174,7 @@ impl State {
                 .as_ref()
                 .map(|records| records.name.clone()),
             problems,
+            failures: self.firewall_failures(reports),
         }
     }
 
@@ -185,20 +188,29 @@ impl State {
         {
             return vec!["The ports of instances and databases are open to everyone who reaches the machines, past the passwords at the routers. `pm cluster firewall close` admits only the nodes; if another firewall does that, `pm cluster firewall open` ends this message.".to_owned()];
         }
-        let failures = exposed
-            .filter(|_| self.has_closed_ports())
-            .filter_map(|node| {
-                let report = &reports.hearts.get(&node.id)?.report;
-                let reason = if !report.protocol.supports(Feature::Firewall) {
-                    "its pm is too old to close them: run `pm cluster upgrade`"
-                } else {
-                    report.isolation.as_ref()?.firewall_failure.as_ref()?
-                };
-                Some(format!(
-                    "The ports of instances on {} are open: {reason}.",
-                    self.describe_node(node.id)
-                ))
-            });
+        let failures = self.firewall_failures(reports).into_iter();
+        failures
+            .map(|(node, reason)| {
+                let node = self.describe_node(node);
+                format!("The ports of instances on {node} are open: {reason}.")
+            })
+            .collect()
+    }
+
+    /// The nodes that should have closed their ports, each with the reason why it has not.
+    fn firewall_failures(&self, reports: &NodeReports) -> BTreeMap<NodeId, String> {
+        let nodes = self.nodes.values().map(|record| &record.node);
+        let closed =
+            nodes.filter(|node| self.has_closed_ports() && !node.description.address.is_loopback());
+        let failures = closed.filter_map(|node| {
+            let report = &reports.hearts.get(&node.id)?.report;
+            let reason = if report.protocol.supports(Feature::Firewall) {
+                report.isolation.as_ref()?.firewall_failure.as_ref()?
+            } else {
+                "its pm is too old to close them: run `pm cluster upgrade`"
+            };
+            Some((node.id, reason.to_owned()))
+        });
         failures.collect()
     }
 }

@@ -351,13 +351,7 @@ impl Transition<'_> {
             .job(transfer.job)
             .is_some_and(|job| !job.state.is_final())
         {
-            let failure = JobFailure {
-                step: DATA_STEP,
-                code: "service_failed".to_owned(),
-                message,
-                output_tail: String::new(),
-                instance: None,
-            };
+            let failure = JobFailure::new(DATA_STEP, "service_failed", message);
             self.end_and_undo(transfer.job, Some(failure));
         }
         let restoring = transfer

@@ -208,13 +208,11 @@ impl Transition<'_> {
             );
             self.add_to_failure(update, &text);
         } else {
-            let failure = JobFailure {
-                step: BACKUP_STEP,
-                code: "backup_failed".to_owned(),
-                message: format!("could not back up the data before the update: {reason}"),
-                output_tail: String::new(),
-                instance: None,
-            };
+            let failure = JobFailure::new(
+                BACKUP_STEP,
+                "backup_failed",
+                format!("could not back up the data before the update: {reason}"),
+            );
             self.end_and_undo(update.job, Some(failure));
         }
         self.set_update(id, None);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::{HeartReport, InstanceReport};
 use common::id::{Generation, InstanceId, NodeId};
-use common::instance::{Failure, FailureCode, InstanceState, OUTPUT_TAIL_MAX_BYTES};
+use common::instance::{Failure, FailureCode, FailureFields, InstanceState, OUTPUT_TAIL_MAX_BYTES};
 use common::node::Role;
 use common::protocol::Feature;
 
@@ -147,7 +147,10 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
             continue;
         }
         let mut observed = ObservedState::from(instance);
-        observed.failure = observed.failure.as_ref().map(truncated);
+        observed.failure = observed
+            .failure
+            .as_ref()
+            .map(|failure| truncated(state, failure));
         observed.unready = unready_reason(state, instance);
         observed.is_overloaded = is_overloaded(state, report, instance.id);
         seen.insert(instance.id, observed);
@@ -209,7 +212,10 @@ impl Transition<'_> {
             self.free_port(before.node, id, port);
         }
         let (index, now) = (self.index(), self.now());
-        let failure = seen.failure.as_ref().map(truncated);
+        let failure = seen
+            .failure
+            .as_ref()
+            .map(|failure| truncated(self.state, failure));
         let Some(instance) = self.instance(id) else {
             return Err(stale(format!("there is no instance {id}")));
         };
@@ -275,10 +281,15 @@ impl Transition<'_> {
 }
 
 /// The failure that a heart reported, within the limits of the state.
-pub(crate) fn truncated(failure: &Failure) -> Failure {
+pub(crate) fn truncated(state: &State, failure: &Failure) -> Failure {
     Failure {
         code: failure.code,
         message: truncate(&failure.message, MESSAGE_MAX_BYTES),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
+        fields: if state.supports(Feature::FailureFields) {
+            failure.fields
+        } else {
+            FailureFields::default()
+        },
     }
 }

@@ -76,11 +76,10 @@ pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId
 
 /// The failure of release commands whose node is gone.
 fn interrupted() -> Failure {
-    Failure {
-        code: FailureCode::ReleaseFailed,
-        message: "the node was lost while they ran, and they are not run again by themselves: see what they have done, then deploy again".to_owned(),
-        output_tail: String::new(),
-    }
+    Failure::new(
+        FailureCode::ReleaseFailed,
+        "the node was lost while they ran, and they are not run again by themselves: see what they have done, then deploy again",
+    )
 }
 
 /// Chooses a node that could run the application, with the runtime and the files of the commands' type.
@@ -167,7 +166,7 @@ pub(super) fn outcome(
         BuildState::Failed { failure } => Some(Action::FailBuild {
             job,
             node,
-            failure: truncated(failure),
+            failure: truncated(new_plan.state, failure),
         }),
     }
 }

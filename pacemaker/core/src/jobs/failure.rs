@@ -26,6 +26,7 @@ pub(crate) fn job_failure(
         message: truncate(message, MESSAGE_MAX_BYTES),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         instance,
+        fields: failure.fields,
     }
 }
 
@@ -35,11 +36,7 @@ impl Transition<'_> {
         let Some(job) = self.job_bringing_up(instance) else {
             return;
         };
-        let unknown = Failure {
-            code: FailureCode::Exited,
-            message: "its heart does not say why".to_owned(),
-            output_tail: String::new(),
-        };
+        let unknown = Failure::new(FailureCode::Exited, "its heart does not say why");
         let failure = failure.unwrap_or(&unknown);
         let node = self
             .state

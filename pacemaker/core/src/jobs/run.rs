@@ -147,11 +147,7 @@ const LOST: &str =
     "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
 fn failed(reason: &str) -> Failure {
-    Failure {
-        code: FailureCode::Exited,
-        message: reason.to_owned(),
-        output_tail: String::new(),
-    }
+    Failure::new(FailureCode::Exited, reason)
 }
 
 /// The failure of a command whose node was removed.

@@ -118,16 +118,21 @@ impl State {
             )
         }));
         alerts.extend(self.refused_certificate());
-        alerts.extend(self.problems_of_certificates(now).iter().map(|problem| {
-            let (subject, _) = problem.split_once(" expires ").unwrap_or((problem, ""));
-            let cause = format!("certificate/{}", truncate(subject, TITLE_BYTES));
-            Alert::new(
-                Scope::Cluster,
-                cause,
-                &format!("{subject} expires soon"),
-                problem,
-            )
-        }));
+        alerts.extend(
+            self.expiring_certificates(now)
+                .iter()
+                .map(|(names, problem)| {
+                    // Open incidents are stored under this cause.
+                    let subject = format!("The certificate of {names}");
+                    let cause = format!("certificate/{}", truncate(&subject, TITLE_BYTES));
+                    Alert::new(
+                        Scope::Cluster,
+                        cause,
+                        &format!("{subject} expires soon"),
+                        problem,
+                    )
+                }),
+        );
         alerts
     }
 

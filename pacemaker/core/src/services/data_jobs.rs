@@ -190,13 +190,9 @@ impl Transition<'_> {
             } else {
                 JobState::Failed
             };
-            let failure = result.err().map(|message| JobFailure {
-                step: STEP,
-                code: "service_failed".to_owned(),
-                message,
-                output_tail: String::new(),
-                instance: None,
-            });
+            let failure = result
+                .err()
+                .map(|message| JobFailure::new(STEP, "service_failed", message));
             self.state.data_jobs.remove(&id);
             self.end_run(id, state, failure);
         }

@@ -14,13 +14,30 @@ use crate::text::truncate;
 /// The way to get backups off the machines.
 const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, and `pm cluster backup --every 1d` the cluster's own";
 
+/// The consequence of losing the machine that has a service's data.
+pub(crate) struct DataRisk {
+    cost: String,
+    pub(crate) advice: Option<String>,
+}
+
+impl DataRisk {
+    /// The cost, followed by the advice.
+    pub(crate) fn describe(&self) -> String {
+        let advice = self.advice.as_ref();
+        advice.map_or_else(
+            || self.cost.clone(),
+            |advice| format!("{} {advice}", self.cost),
+        )
+    }
+}
+
 impl State {
-    /// Sentences about the loss of the machine that has a service's data. None if that would cost no data.
+    /// The risk to a service's data. None if the loss of its machine would cost no data.
     pub(crate) fn risk_of(
         &self,
         application: &Application,
         service: &ServiceName,
-    ) -> Option<String> {
+    ) -> Option<DataRisk> {
         let copies = self.copies_of(application, service);
         let (live, others) = copies
             .split_first()
@@ -32,27 +49,31 @@ impl State {
             } else {
                 "Its backups are only on the same machine"
             };
-            return Some(format!(
-                "{backups}, so everything is lost with node {node}. {}.",
-                self.second_copy_advice(application, service, node)
-            ));
+            return Some(DataRisk {
+                cost: format!("{backups}, so everything is lost with node {node}."),
+                advice: Some(format!(
+                    "{}.",
+                    self.second_copy_advice(application, service, node)
+                )),
+            });
         };
         if fallback.kind == CopyKind::Standby {
-            return Some(format!(
+            let cost = format!(
                 "If node {node} is lost, so are the changes since {}: `pm service takeover {typed} {service}` continues with the standby.",
                 fallback.at?
-            ));
+            );
+            return Some(DataRisk { cost, advice: None });
         }
-        let mut risk = format!(
+        let cost = format!(
             "If node {node} is lost, so are the changes since {}: `pm node remove {node}` and `pm service restore {typed} {service}` bring back the rest from {}.",
             fallback.at?,
             fallback.name()
         );
         let (owner, _) = self.owner_of_files(application, service).ok()?;
-        if self.standby_view(owner).is_none() {
-            risk += &format!(" `pm service standby {typed} {service}` adds a standby.");
-        }
-        Some(risk)
+        let has_standby = self.standby_view(owner).is_some();
+        let advice = (!has_standby)
+            .then(|| format!("`pm service standby {typed} {service}` adds a standby."));
+        Some(DataRisk { cost, advice })
     }
 
     /// The services whose backups are all on the machine that has their data. One without backups is new, or its users

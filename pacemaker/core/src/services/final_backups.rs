@@ -149,17 +149,15 @@ impl Transition<'_> {
         let Some(job) = job.filter(|_| self.state.can_back_up(id, service)) else {
             return;
         };
-        let failure = JobFailure {
-            step: FINAL_BACKUP_STEP,
-            code: "backup_failed".to_owned(),
-            message: format!(
+        let failure = JobFailure::new(
+            FINAL_BACKUP_STEP,
+            "backup_failed",
+            format!(
                 "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",
                 truncate(reason, MESSAGE_MAX_BYTES).trim_end_matches('.'),
                 application.name
             ),
-            output_tail: String::new(),
-            instance: None,
-        };
+        );
         let job = job.job.id;
         self.end_and_undo(job, Some(failure));
     }

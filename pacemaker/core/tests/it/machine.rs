@@ -564,5 +564,6 @@ fn failure() -> Failure {
         code: FailureCode::Exited,
         message: "it ended with status 1".to_owned(),
         output_tail: "last words".to_owned(),
+        fields: common::instance::FailureFields::default(),
     }
 }

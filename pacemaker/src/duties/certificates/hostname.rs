@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use common::api::certificates::ROUTERS_NOT_READY;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use host::error_chain;
@@ -136,9 +137,9 @@ impl CertificateIssuer {
         let (found, routers) = self.resolve(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
         match &found.resolution {
-            Resolution::Here(known) if known.as_ref() != thumbprint => DnsStatus::Closed(
-                "the routers have not received the account at the authority yet".to_owned(),
-            ),
+            Resolution::Here(known) if known.as_ref() != thumbprint => {
+                DnsStatus::Closed(ROUTERS_NOT_READY.to_owned())
+            }
             Resolution::Here(_) => DnsStatus::Open,
             Resolution::Unreachable => DnsStatus::Unreachable,
             Resolution::Unknown | Resolution::Elsewhere => {

@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::trial::TYPE;
+use crate::older_clusters;
 
 /// The time after which a connection counts as dropped: enough to send its first packet twice.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,11 +111,10 @@ pub(super) async fn bypass(
         Some(view) if !view.is_closed => {
             Some("the cluster's firewall is open: run `pm cluster firewall close`".to_owned())
         }
-        Some(view) => view
-            .problems
-            .iter()
-            .find(|problem| problem.contains(&format!("node {} (", node.id)))
-            .and_then(|problem| Some(problem.split_once(" are open: ")?.1.to_owned())),
+        Some(view) => {
+            let failure = view.failures.get(&node.id).cloned();
+            failure.or_else(|| older_clusters::firewall_failure(view, node.id))
+        }
     };
     let mut routes = routes(node);
     routes.retain(|(_, source)| !is_admitted(*source));

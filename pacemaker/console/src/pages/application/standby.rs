@@ -75,9 +75,9 @@ pub(super) fn section(
             }
             @if let Some(risk) = &service.risk {
                 dt { "Risk" }
-                // The commands that follow the first sentence are for those who have a terminal.
-                dd { @match risk.split_once(". ") {
-                    Some((cost, help)) => details .folded { summary { (sentence(cost)) } (sentence(help)) },
+                // The commands of the advice are for those who have a terminal.
+                dd { @match &service.risk_advice {
+                    Some(advice) => details .folded { summary { (sentence(risk.trim_end_matches(advice.as_str()).trim_end())) } (sentence(advice)) },
                     None => (sentence(risk)),
                 } }
             }

@@ -102,7 +102,7 @@ impl State {
             format!(
                 "The data of {} is only on this node. {}",
                 describe_data(&one),
-                risk.unwrap_or_default()
+                risk.map(|risk| risk.describe()).unwrap_or_default()
             )
         })
         .chain(self.backups_only_on(node))

@@ -167,6 +167,7 @@ impl Process {
             code,
             message: format!("it {code:?}"),
             output_tail: "last words".to_owned(),
+            fields: common::instance::FailureFields::default(),
         });
         self.due = now.after(Span(delay));
     }
@@ -285,6 +286,7 @@ impl World {
                         },
                         message: "make ended with status 2".to_owned(),
                         output_tail: "make: *** no rule".to_owned(),
+                        fields: common::instance::FailureFields::default(),
                     },
                 }
             } else if *is_release {
