@@ -21,6 +21,7 @@ pub mod certificate;
 pub mod credentials;
 pub mod cron;
 pub mod digest;
+pub mod error_line;
 pub mod fetched_language;
 pub mod forge;
 pub mod frames;

@@ -6,8 +6,10 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use common::api::JobView;
+use common::error_line::error_line;
 use common::id::{Generation, JobId};
 use common::job::{Job, JobKind, JobState, Step, StepName};
+use common::time::Span;
 use tokio::time::Instant;
 
 use crate::connection::Connection;
@@ -19,6 +21,8 @@ use crate::terminal::suggestion::typed_application;
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 /// The time between two requests to a cluster that does not respond.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Steps that take less than this share one line, so that the slow ones stand out.
+const NOTICEABLE: Span = Span(250);
 /// The exit code of an interrupted process, by the convention of shells.
 pub(crate) const INTERRUPTED: u8 = 130;
 
@@ -110,11 +114,13 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     let Some(failure) = &view.job.failure else {
         return CommandError::new(code::JOB_FAILED, action, format!("job {job} failed")).job(job);
     };
+    let cause = error_line(&failure.output_tail).map(|line| line + "\n");
     let mut error = CommandError::new(
         code::JOB_FAILED,
         action,
         format!(
-            "step `{}` failed ({}): {}",
+            "{}step `{}` failed ({}): {}",
+            cause.unwrap_or_default(),
             step_label(view.job.kind, failure.step),
             failure.code,
             failure.message
@@ -184,12 +190,19 @@ struct StepsShown {
 impl StepsShown {
     fn show(&mut self, connection: &Connection, view: &JobView) {
         let progress = &connection.progress;
-        for step in &view.job.steps {
-            let is_new = !self.ended.contains(&step.name);
-            if is_new && matches!(step.state, JobState::Succeeded | JobState::Failed) {
+        for step in view
+            .job
+            .steps
+            .iter()
+            .filter(|step| step.state == JobState::Succeeded)
+        {
+            if !self.ended.contains(&step.name) && !is_instant(step) {
                 self.ended.push(step.name);
                 progress.line(&step_line(view.job.kind, step));
             }
+        }
+        if view.job.state.is_final() {
+            closing_lines(&view.job).for_each(|line| progress.line(&line));
         }
         let current = view
             .job
@@ -203,6 +216,29 @@ impl StepsShown {
             progress.spin(&step_label(view.job.kind, step.name));
         }
     }
+}
+
+/// True for a step that has succeeded without taking any time to speak of.
+fn is_instant(step: &Step) -> bool {
+    let times = step.started.zip(step.ended);
+    step.state == JobState::Succeeded
+        && times.is_none_or(|(started, ended)| ended.since(started) < NOTICEABLE)
+}
+
+/// One line for all instant steps of a job that has ended, and the line of its failed step.
+fn closing_lines(job: &Job) -> impl Iterator<Item = String> {
+    let instant = job.steps.iter().filter(|step| is_instant(step));
+    let names: Vec<String> = instant
+        .map(|step| step_label(job.kind, step.name))
+        .collect();
+    let folded = (!names.is_empty()).then(|| format!("  {:<10} ok", names.join(", ")));
+    let failed = job
+        .steps
+        .iter()
+        .filter(|step| step.state == JobState::Failed);
+    folded
+        .into_iter()
+        .chain(failed.map(|step| step_line(job.kind, step)))
 }
 
 /// The name of a step for users.
@@ -311,8 +347,26 @@ fn unreachable_stream() -> JobView {
 #[cfg(test)]
 mod tests {
     use common::time::Timestamp;
+    use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn instant_steps_share_a_line_before_the_failed_one() {
+        let step = |name, state, ended| json!({"name": name, "state": state, "started": 0, "ended": ended});
+        let steps = [
+            step("source", "succeeded", 0),
+            step("prepare", "succeeded", 9000),
+            step("place", "succeeded", 20),
+            step("start", "failed", 30),
+        ];
+        let job = json!({"id": 1, "kind": "deploy", "application": 1, "version": 1, "version_number": 1,
+            "state": "failed", "created": 0, "steps": steps});
+
+        let lines: Vec<String> = closing_lines(&serde_json::from_value(job).unwrap()).collect();
+
+        assert_eq!(lines, ["  source, place ok", "  start      FAILED  30ms"]);
+    }
 
     #[test]
     fn step_line_shows_its_duration() {

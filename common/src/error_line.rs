@@ -1,0 +1,79 @@
+//! Finds the line in a program's last output that says what went wrong.
+
+/// The most characters of such a line. The whole output is shown below it.
+const LINE_MAX_CHARACTERS: usize = 300;
+
+/// Words that mark a line as an error, in lower case.
+const ERROR_WORDS: [&str; 9] = [
+    "error",
+    "fatal",
+    "panic",
+    "not found",
+    "no such",
+    "denied",
+    "refused",
+    "cannot",
+    "could not",
+];
+
+/// The beginnings of lines that follow the error, and only repeat that there was one.
+const EPILOGUES: [&str; 9] = [
+    "at ",
+    "File \"",
+    "from ",
+    "make: ***",
+    "Node.js v",
+    "npm ERR!",
+    "npm error",
+    "gunicorn.errors.",
+    "paasmaker: ",
+];
+
+/// The last exception in an output, or else its last line with a word such as "error". None if it has neither.
+#[must_use]
+pub fn error_line(output: &str) -> Option<String> {
+    let lines = output.lines().map(str::trim);
+    let mut lines = lines.filter(|line| !EPILOGUES.iter().any(|start| line.starts_with(start)));
+    let exception = lines.clone().rfind(|line| is_exception(line));
+    let line = exception.or_else(|| lines.rfind(|line| has_error_word(line)))?;
+    Some(line.chars().take(LINE_MAX_CHARACTERS).collect())
+}
+
+/// True for `KeyError: 'A'`, `Error [CODE]: …` and `django.core.exceptions.ImproperlyConfigured: …`.
+fn is_exception(line: &str) -> bool {
+    let first = line.split_whitespace().next().unwrap_or_default();
+    let name = first.trim_end_matches(':');
+    line.contains(": ")
+        && (name.ends_with("Error") || name.ends_with("Exception") || name.contains(".exceptions."))
+}
+
+fn has_error_word(line: &str) -> bool {
+    let line = line.to_ascii_lowercase();
+    ERROR_WORDS.iter().any(|word| line.contains(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_is_found_before_stack_frames_and_epilogues() {
+        for (output, expected) in [
+            (
+                "throw new Error('boom')\n^\n\nError: boom\n    at onError (/app/a.js:1)\n\nNode.js v20.1.0\nnpm error code 1",
+                "Error: boom",
+            ),
+            (
+                "  File \"a.py\", line 1\nKeyError: 'KEY'\n[ERROR] Worker failed to boot.\ngunicorn.errors.HaltServer: <3>",
+                "KeyError: 'KEY'",
+            ),
+            (
+                "starting\nsh: 1: serve: not found\npaasmaker: could not go on",
+                "sh: 1: serve: not found",
+            ),
+        ] {
+            assert_eq!(error_line(output).as_deref(), Some(expected));
+        }
+        assert_eq!(error_line("listening on port 80\n"), None);
+    }
+}
