@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::forge::Forge;
-use crate::id::VersionNumber;
+use crate::id::{JobId, VersionNumber};
 use crate::revision::Revision;
 use crate::secret::Secret;
 
@@ -83,4 +83,71 @@ pub struct Fetched {
     /// The URL of the deployed application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+}
+
+/// The reason why a commit was not deployed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FetchError {
+    /// A stable code, as in the errors of `pm`.
+    pub code: String,
+    /// The reason in words.
+    pub why: String,
+    /// The advice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The end of the failed program's output, or the faults of a file.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub output: String,
+    /// The job that failed, if the deployment began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobId>,
+}
+
+impl FetchError {
+    /// The code of a repository that refuses the credentials, or needs some.
+    pub const ACCESS_REFUSED: &str = "repository_refused";
+
+    /// An error that has only a reason.
+    #[must_use]
+    pub fn new(why: impl Into<String>) -> Self {
+        Self {
+            code: "failed".to_owned(),
+            why: why.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Reads the text that older programs have instead. Nothing else in this crate reads our own sentences.
+    #[must_use]
+    pub fn from_older_text(text: &str) -> Self {
+        let rest = text.rsplit_once("\n  why: ").map_or(text, |(_, rest)| rest);
+        let (why, next) = rest.rsplit_once("\n  next: ").unwrap_or((rest, ""));
+        Self {
+            next: (!next.is_empty()).then(|| next.trim().to_owned()),
+            ..Self::new(why.trim())
+        }
+    }
+
+    /// The text for older programs.
+    #[must_use]
+    pub fn older_text(&self) -> String {
+        let next = self.next.as_ref().map(|next| format!("\n  next: {next}"));
+        format!(
+            "error: could not deploy\n  why: {}{}",
+            self.why,
+            next.unwrap_or_default()
+        )
+    }
+}
+
+/// The standard output of a task that fetches.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct FetchResult {
+    /// The commit, which is also known if it could not be deployed.
+    #[serde(flatten)]
+    pub fetched: Fetched,
+    /// Set if the commit was not deployed. Older tasks only print their error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<FetchError>,
 }

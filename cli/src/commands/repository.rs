@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RepositoryView, VIEW};
 use common::id::{ApplicationId, ApplicationName, JobId};
+use common::repository::FetchError;
 use common::time::Timestamp;
 
 use super::promote::ApplicationRef;
@@ -109,15 +110,17 @@ fn describe(view: &RepositoryView) -> String {
     if view.fetches.is_empty() {
         return text;
     }
-    let rows = view.fetches.iter().rev().map(|one| {
+    let rows = view.fetches.iter().rev().map(|fetch| {
         let FetchView {
             source,
             ended,
             fetched,
-            failure,
-        } = one;
+            ..
+        } = fetch;
         let version = fetched.version.map(|version| format!("release {version}"));
-        let failure = failure.as_deref().map(first_reason);
+        let failure = fetch
+            .error()
+            .and_then(|error| error.why.lines().next().map(str::to_owned));
         vec![
             source.clone(),
             ago(*ended),
@@ -132,18 +135,16 @@ fn describe(view: &RepositoryView) -> String {
     });
     text = text + "\n" + &table(&["SOURCE", "WHEN", "COMMIT", "RESULT", "URL"], rows);
     let newest = view.fetches.last();
-    if let Some((newest, failure)) = newest.and_then(|one| Some((one, one.failure.as_ref()?))) {
-        text += &format!("\nThe output for {}:\n{failure}\n", newest.source);
+    if let Some((newest, error)) = newest.and_then(|fetch| Some((fetch, fetch.error()?))) {
+        text = text + "\n" + &command_error(error, &format!("deploy {}", newest.source)).human();
     }
     text
 }
 
-/// The line of a failure that has the reason.
-fn first_reason(failure: &str) -> String {
-    let mut lines = failure.lines().map(str::trim);
-    let reason = lines.find_map(|line| line.strip_prefix("why: "));
-    let reason = reason.or_else(|| failure.lines().last());
-    reason.unwrap_or_default().to_owned()
+fn command_error(fetch: FetchError, action: &str) -> CommandError {
+    let mut error = CommandError::new(code::JOB_FAILED, action, fetch.why);
+    (error.next, error.output, error.job) = (fetch.next, fetch.output, fetch.job);
+    error
 }
 
 /// Deploys the newest commit, and shows the progress.
@@ -168,8 +169,8 @@ async fn fetch(
     let outcome = outcome(connection, ApplicationRef { id, name }, before, &action).await;
     connection.progress.clear();
     let outcome = outcome?;
-    if let Some(failure) = &outcome.failure {
-        return Err(CommandError::new(code::JOB_FAILED, action, failure.clone()));
+    if let Some(error) = outcome.error() {
+        return Err(command_error(error, &action));
     }
     connection.print(&outcome, |outcome| {
         let fetched = &outcome.fetched;

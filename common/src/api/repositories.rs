@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Access, Endpoint, Json, NoQuery, Octets, Text};
 use crate::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use crate::repository::{Fetched, Keys, ProjectFolder};
+use crate::repository::{FetchError, Fetched, Keys, ProjectFolder};
 use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::time::Timestamp;
@@ -126,4 +126,16 @@ pub struct FetchView {
     /// Why it was not deployed; omitted if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// The same with its code and fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<FetchError>,
+}
+
+impl FetchView {
+    /// The reason why the commit was not deployed, also if an older program has recorded it.
+    #[must_use]
+    pub fn error(&self) -> Option<FetchError> {
+        let older = || self.failure.as_deref().map(FetchError::from_older_text);
+        self.error.clone().or_else(older)
+    }
 }

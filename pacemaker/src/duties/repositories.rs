@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
-use common::repository::{FetchTask, Fetched, Keys};
+use common::protocol::Feature;
+use common::repository::{FetchError, FetchResult, FetchTask, Keys};
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Span;
@@ -78,14 +79,6 @@ pub(crate) struct Repositories {
     one_offs: OneOffs,
 }
 
-/// The result of a fetch.
-#[derive(Debug, Default)]
-struct Outcome {
-    fetched: Fetched,
-    /// Why it was not deployed; someone has to fix this.
-    failure: Option<String>,
-}
-
 /// Why a fetch must be tried again.
 #[derive(Debug, thiserror::Error)]
 enum RetryReason {
@@ -132,11 +125,7 @@ impl Duty for Repositories {
         };
         let reason = host::error_chain(&error);
         tracing::debug!(application = %due.application, reason, "could not fetch a repository: trying again");
-        let lost = Outcome {
-            failure: Some(reason),
-            ..Outcome::default()
-        };
-        if *tries >= TRIES && self.record(due, lost).await.is_ok() {
+        if *tries >= TRIES && self.record(due, failed(reason)).await.is_ok() {
             return AttemptOutcome::Done;
         }
         AttemptOutcome::RetryAfter(RETRY_DELAY)
@@ -160,7 +149,7 @@ impl Repositories {
             if self.owns_preview(due, &workspace) {
                 self.remove_workspace(&workspace).await?;
             }
-            return self.record(due, Outcome::default()).await;
+            return self.record(due, FetchResult::default()).await;
         }
         if due.pull_request != BRANCH {
             self.create_preview(due, &workspace, &name).await?;
@@ -200,7 +189,7 @@ impl Repositories {
         due: &DueFetch,
         workspace: WorkspaceStub,
         application: ApplicationName,
-    ) -> Result<Outcome, RetryReason> {
+    ) -> Result<FetchResult, RetryReason> {
         let request = self.context.read(|state| {
             let repository = state.repository(due.application).ok()?;
             let secrets = Secrets::open(&repository.secrets, &self.context)?;
@@ -215,10 +204,7 @@ impl Repositories {
         });
         let Some(request) = request else {
             let reason = "could not decrypt its keys: connect the repository again";
-            return Ok(Outcome {
-                failure: Some(reason.to_owned()),
-                ..Outcome::default()
-            });
+            return Ok(failed(reason));
         };
         let url = request.url.clone();
         // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
@@ -260,18 +246,18 @@ impl Repositories {
         self.context.replica.wait_for(check).await;
     }
 
-    async fn run_task(&self, task: DelegatedTask) -> Result<Outcome, RetryReason> {
+    async fn run_task(&self, task: DelegatedTask) -> Result<FetchResult, RetryReason> {
         let result = self.one_offs.run_task(task, stream::empty()).await?;
         let result = result.finish().await;
         let Some(code) = result.end.code else {
             return Err(RetryReason::Lost(result.end.message.unwrap_or_default()));
         };
-        let errors = String::from_utf8_lossy(&result.errors).trim().to_owned();
-        Ok(Outcome {
-            // This is also known if the commit could not be deployed, unless the task failed earlier.
-            fetched: serde_json::from_slice(&result.output).unwrap_or_default(),
-            failure: Some(errors).filter(|_| code != 0),
-        })
+        let mut outcome: FetchResult = serde_json::from_slice(&result.output).unwrap_or_default();
+        if code != 0 && outcome.error.is_none() {
+            let errors = String::from_utf8_lossy(&result.errors);
+            outcome.error = Some(FetchError::from_older_text(&errors));
+        }
+        Ok(outcome)
     }
 
     /// Creates the token with which a task can deploy this application, and no other.
@@ -314,19 +300,30 @@ impl Repositories {
         }
     }
 
-    async fn record(&self, due: &DueFetch, outcome: Outcome) -> Result<(), RetryReason> {
-        let Outcome { fetched, failure } = outcome;
+    async fn record(&self, due: &DueFetch, outcome: FetchResult) -> Result<(), RetryReason> {
+        let FetchResult { fetched, error } = outcome;
+        let has_fields = self
+            .context
+            .read(|state| state.supports(Feature::FailureFields));
         let command = Command::RecordFetch(RecordFetch {
             application: due.application,
             pull_request: due.pull_request,
             asked: due.wanted.asked,
             fetched,
-            failure,
+            failure: error.as_ref().map(FetchError::older_text),
+            error: if has_fields { error } else { None },
         });
         match self.propose(command).await {
             // The result is not needed any longer.
             Ok(_) | Err(RetryReason::Refused(_)) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+}
+
+fn failed(reason: impl Into<String>) -> FetchResult {
+    FetchResult {
+        error: Some(FetchError::new(reason)),
+        ..FetchResult::default()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::forge::{Progress, Status, path_of};
 use common::id::ApplicationName;
-use common::repository::{FetchTask, Fetched};
+use common::repository::{FetchError, FetchResult, FetchTask, Fetched};
 use common::revision::Revision;
 
 use super::failed;
@@ -30,12 +30,34 @@ pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments)
     let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());
     let request =
         request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
+    let mut fetched = Fetched::default();
+    let deployed = fetch_and_deploy(&request, application, global, &mut fetched).await;
+    let error = deployed.as_ref().err().map(|error| FetchError {
+        code: error.code.clone(),
+        why: error.reason.clone(),
+        next: error.next.clone(),
+        output: format!("{}{}", error.rendered, error.output),
+        job: error.job,
+    });
+    let text = serde_json::to_string(&FetchResult { fetched, error });
+    let text = text.map_err(|error| failed(&action, &error))?;
+    Output::new(global.format).bytes(text.as_bytes())?;
+    deployed
+}
+
+/// Deploys the newest commit. `fetched` gets each fact as soon as it is known.
+async fn fetch_and_deploy(
+    request: &FetchTask,
+    application: &ApplicationName,
+    global: &GlobalArguments,
+    fetched: &mut Fetched,
+) -> CommandResult {
     let next = "`pm repository connect` with `--user NAME` asks for a token with read access";
-    let mut source = fetch(&request, next)?;
-    let revision = revision::detect(&source.directory);
+    let mut source = fetch(request, next)?;
+    fetched.revision = revision::detect(&source.directory);
     let reporter = Reporter {
-        request: &request,
-        revision: revision.as_ref(),
+        request,
+        revision: fetched.revision.as_ref(),
         context: format!("{application} in {}", global.workspace),
     };
     reporter
@@ -50,20 +72,10 @@ pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments)
             let message = format!("It is release {version}.");
             let url = urls.first().map(String::as_str);
             reporter.report(Progress::Deployed, &message, url).await;
+            (fetched.version, fetched.url) = (Some(*version), urls.first().cloned());
         }
         Err(error) => reporter.report(Progress::Failed, &error.reason, None).await,
     }
-    let (version, url) = match &deployed {
-        Ok(DeployOutput { version, urls, .. }) => (Some(*version), urls.first().cloned()),
-        Err(_) => (None, None),
-    };
-    let fetched = Fetched {
-        revision,
-        version,
-        url,
-    };
-    let text = serde_json::to_string(&fetched).map_err(|error| failed(&action, &error))?;
-    Output::new(global.format).bytes(text.as_bytes())?;
     deployed.map(drop)
 }
 
@@ -101,9 +113,10 @@ fn fetch(request: &FetchTask, next: &str) -> CommandResult<Source> {
         commit: None,
         credentials: &Credentials::from_keys(&request.keys, &request.url)?,
     };
-    wanted.fetch().map_err(|error| {
+    wanted.fetch().map_err(|mut error| {
         let patterns = ["could not read Username", "Authentication failed"];
         if patterns.iter().any(|sign| error.reason.contains(sign)) {
+            FetchError::ACCESS_REFUSED.clone_into(&mut error.code);
             error.next(next)
         } else {
             error

@@ -9,8 +9,9 @@
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
 use common::forge::Forge;
 use common::id::{ApplicationId, ApplicationName, Generation, WorkspaceStub};
+use common::instance::OUTPUT_TAIL_MAX_BYTES;
 use common::protocol::Feature;
-use common::repository::Fetched;
+use common::repository::{FetchError, Fetched};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{
@@ -22,7 +23,7 @@ use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::{tail, truncate};
 use crate::transition::Transition;
 
 /// Connects an application to a repository, or disconnects it.
@@ -64,6 +65,9 @@ pub struct RecordFetch {
     pub fetched: Fetched,
     /// Why it was not deployed.
     pub failure: Option<String>,
+    /// The same with its code and fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<FetchError>,
 }
 
 /// A fetch that the leader must carry out.
@@ -206,7 +210,8 @@ impl LogCommand for WantFetch {
 
 impl LogCommand for RecordFetch {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Repositories)
+        let fields = self.error.as_ref().map(|_| Feature::FailureFields);
+        fields.or(Some(Feature::Repositories))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -239,6 +244,16 @@ impl LogCommand for RecordFetch {
             ended,
             fetched: self.fetched.clone(),
             failure: failure.map(|failure| truncate(failure, MESSAGE_MAX_BYTES)),
+            error: self.error.as_ref().map(|error| FetchError {
+                code: truncate(&error.code, NAME_MAX_CHARACTERS),
+                why: truncate(&error.why, MESSAGE_MAX_BYTES),
+                next: error
+                    .next
+                    .as_ref()
+                    .map(|next| truncate(next, MESSAGE_MAX_BYTES)),
+                output: tail(&error.output, OUTPUT_TAIL_MAX_BYTES),
+                job: error.job,
+            }),
         });
         let surplus = repository.fetches.len().saturating_sub(FETCHES_KEPT);
         repository.fetches.drain(..surplus);
@@ -303,6 +318,7 @@ impl Repository {
             ended: record.ended,
             fetched: record.fetched.clone(),
             failure: record.failure.clone(),
+            error: record.error.clone(),
         });
         RepositoryView {
             url: self.url.clone(),

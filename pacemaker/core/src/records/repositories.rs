@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::forge::Forge;
 use common::id::Generation;
-use common::repository::{Fetched, ProjectFolder};
+use common::repository::{FetchError, Fetched, ProjectFolder};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -62,4 +62,7 @@ pub struct FetchRecord {
     pub fetched: Fetched,
     /// Why it was not deployed.
     pub failure: Option<String>,
+    /// The same with its code and fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<FetchError>,
 }

@@ -1,6 +1,6 @@
 //! The boxes at the top of the overview: a failed deployment, and the problems of the current version.
 
-use common::api::repositories::VIEW as REPOSITORY;
+use common::api::repositories::{FetchView, VIEW as REPOSITORY};
 use common::api::why::EXPLAIN;
 use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery};
 use common::instance::InstanceState;
@@ -31,12 +31,12 @@ async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     }
     let repository = visitor.get(&REPOSITORY, app.view.id, &NoQuery {}).await;
     let fetches = repository.map_or_else(|_| Vec::new(), |repository| repository.fetches);
-    let failure = fetches.last().and_then(|fetch| fetch.failure.as_ref());
+    let failure = fetches.last().and_then(FetchView::error);
     html! {
         @if let Some(failure) = failure {
             section .trouble {
                 h2 { "Could not deploy the repository" }
-                (folded(&reason(failure)))
+                (folded(&reason(&failure)))
                 a .button href=(app.path("/repository")) { "View repository" }
             }
         }

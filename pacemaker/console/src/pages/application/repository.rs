@@ -116,7 +116,7 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
                         @match &fetch.fetched.revision { Some(revision) => (revision), None => (fetch.source) }
                     }
                     td {
-                        @match (&fetch.failure, fetch.fetched.version) {
+                        @match (&fetch.error(), fetch.fetched.version) {
                             (Some(failure), _) => { (state(Tone::Bad, "failed")) div .value { (folded(&reason(failure))) } }
                             (None, Some(version)) => (state(Tone::Good, &format!("release {version}"))),
                             (None, None) => (state(Tone::Good, "done")),

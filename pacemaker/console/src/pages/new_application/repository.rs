@@ -4,7 +4,7 @@ use common::api::applications::VIEW as APPLICATION;
 use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, VIEW};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationId;
-use common::repository::{FetchTask, Keys, ProjectFolder};
+use common::repository::{FetchError, FetchTask, Keys, ProjectFolder};
 use common::secret::Secret;
 use maud::{Markup, html};
 
@@ -112,7 +112,7 @@ pub(super) async fn deploy(
 }
 
 /// Shows the jobs of an application until its repository is deployed. Returns the reason if that failed.
-async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<String>> {
+async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<FetchError>> {
     let visitor = &output.visitor;
     let (mut changes, mut shown) = (visitor.console.changes.clone(), None);
     loop {
@@ -123,7 +123,7 @@ async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<Str
         if !repository.waiting.iter().any(is_branch) {
             let mut fetches = repository.fetches.into_iter();
             let last = fetches.rfind(|fetch| is_branch(&fetch.source));
-            return Ok(last.and_then(|fetch| fetch.failure));
+            return Ok(last.and_then(|fetch| fetch.error()));
         } else if let Some(job) = job.filter(|job| shown != Some(*job)) {
             shown = Some(job);
             // The fetch has the result: after a failed job, it may try again with the port that it found.
@@ -140,20 +140,18 @@ async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<Str
     }
 }
 
-/// The reason in an error message of `pm`, with its advice adapted to the console.
-pub(in crate::pages) fn reason(failure: &str) -> String {
-    let Some((_, rest)) = failure.split_once("why: ") else {
-        return failure.to_owned();
-    };
-    let (reason, next) = rest.split_once("next: ").unwrap_or((rest, ""));
-    let reason = reason
-        .trim()
+/// The reason why a commit was not deployed, with advice that fits the console.
+pub(in crate::pages) fn reason(error: &FetchError) -> String {
+    let reason = error
+        .why
         .trim_start_matches("fatal: ")
         .trim_end_matches('.');
-    if next.contains("--user") {
-        return format!("{reason}. Enter the credentials under “Private repository”.");
-    }
-    format!("{reason}. {}", capitalized(next.trim()))
+    let next = if error.code == FetchError::ACCESS_REFUSED {
+        "enter the credentials under “Private repository”."
+    } else {
+        error.next.as_deref().unwrap_or_default()
+    };
+    format!("{reason}. {}\n{}", capitalized(next), error.output)
         .trim_end()
         .to_owned()
 }

@@ -77,6 +77,7 @@ fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
 
 fn fetch(world: &mut World, application: ApplicationId, pull_request: u64, failure: Option<&str>) {
     let command = Command::RecordFetch(RecordFetch {
+        error: None,
         application,
         pull_request,
         asked: Generation(0),
