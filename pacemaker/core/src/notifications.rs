@@ -12,5 +12,5 @@ mod endings;
 mod figures;
 pub(crate) mod incidents;
 
-pub use self::alerts::Alert;
+pub use self::alerts::{Alert, MachineProblem};
 pub use self::figures::{Traffic, disk_forecast, forecast_cause};

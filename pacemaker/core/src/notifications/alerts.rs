@@ -77,6 +77,35 @@ impl Alert {
     }
 }
 
+/// A problem of a machine, or of the group of pacemakers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MachineProblem {
+    /// The machine; none for the whole group.
+    pub node: Option<NodeId>,
+    /// The problem and its remedy, in words.
+    pub text: String,
+}
+
+impl MachineProblem {
+    /// A problem of one machine.
+    #[must_use]
+    pub const fn of(node: NodeId, text: String) -> Self {
+        Self {
+            node: Some(node),
+            text,
+        }
+    }
+
+    /// A problem of the whole group.
+    #[must_use]
+    pub fn general(text: impl Into<String>) -> Self {
+        Self {
+            node: None,
+            text: text.into(),
+        }
+    }
+}
+
 impl State {
     /// The problems of applications and certificates. `now` is the wall clock.
     #[must_use]
@@ -136,16 +165,13 @@ impl State {
         alerts
     }
 
-    /// One alert for each machine that these sentences of the cluster's status name first. A dead machine has several
-    /// sentences, and also explains those about the whole group.
+    /// One alert for each machine that has problems. A dead machine has several, and also explains those of the whole
+    /// group.
     #[must_use]
-    pub fn machine_alerts(&self, problems: &[String]) -> Vec<Alert> {
+    pub fn machine_alerts(&self, problems: &[MachineProblem]) -> Vec<Alert> {
         let mut by_node: BTreeMap<Option<NodeId>, Vec<&str>> = BTreeMap::new();
         for problem in problems {
-            by_node
-                .entry(first_node(problem))
-                .or_default()
-                .push(problem);
+            by_node.entry(problem.node).or_default().push(&problem.text);
         }
         let is_reported = self.notifications.incidents.contains_key(CLUSTER);
         let general = if by_node.len() > 1 && !is_reported {
@@ -421,18 +447,6 @@ pub(super) fn last_fetch(application: &Application) -> Option<&FetchRecord> {
 
 fn cause_of(application: ApplicationId, part: &str) -> String {
     format!("application/{application}/{part}")
-}
-
-/// The first node that a sentence names, as `node 4 (name)`.
-fn first_node(sentence: &str) -> Option<NodeId> {
-    let lower = sentence.to_ascii_lowercase();
-    let mut numbers = lower
-        .split("node ")
-        .skip(1)
-        .filter_map(|rest| rest.split_once(" ("));
-    numbers
-        .find_map(|(number, _)| number.parse().ok())
-        .map(NodeId)
 }
 
 impl State {

@@ -13,6 +13,7 @@ use common::node::Node;
 use common::time::{Span, Timestamp};
 use pacemaker_client::Comparison;
 use pacemaker_client::tls::wall_clock;
+use pacemaker_core::notifications::MachineProblem;
 use parking_lot::Mutex;
 
 use super::Members;
@@ -81,7 +82,7 @@ pub(super) fn problems(
     status: &ClusterStatus,
     nodes: &[Node],
     others: &BTreeMap<NodeId, i64>,
-) -> Vec<String> {
+) -> Vec<MachineProblem> {
     let Some(leader) = status.leader else {
         return Vec::new();
     };
@@ -98,11 +99,12 @@ pub(super) fn problems(
     let reference = majority_offset(members.values().copied().collect());
     let mut problems = Vec::new();
     if is_skewed(reference) {
-        problems.push(format!(
+        let text = format!(
             "The clock of {}, the leader, is {} those of most pacemakers: set it right, because crons use it.",
             name(leader),
             describe(reference.saturating_neg()),
-        ));
+        );
+        problems.push(MachineProblem::of(leader, text));
     }
     let non_members = others
         .iter()
@@ -115,11 +117,12 @@ pub(super) fn problems(
             } else {
                 format!("that of {}, the leader", name(leader))
             };
-            problems.push(format!(
+            let text = format!(
                 "The clock of {} is {} {compared_to}: run NTP on every machine.",
                 name(*node),
                 describe(ahead_ms),
-            ));
+            );
+            problems.push(MachineProblem::of(*node, text));
         }
     }
     problems
@@ -192,7 +195,8 @@ mod tests {
 
     fn messages(ahead: &[i64], others: &[(u64, i64)]) -> Vec<String> {
         let others = others.iter().map(|(node, ahead)| (NodeId(*node), *ahead));
-        problems(&status(ahead), &[], &others.collect())
+        let problems = problems(&status(ahead), &[], &others.collect());
+        problems.into_iter().map(|problem| problem.text).collect()
     }
 
     #[test]

@@ -6,6 +6,7 @@ use common::api::ClusterStatus;
 use common::api::disks::SLOW_WRITE;
 use common::id::NodeId;
 use common::node::{Node, NodeState};
+use pacemaker_core::notifications::MachineProblem;
 
 use super::clocks::describe;
 use super::machines::{MachineCheck, MachineChecks, PINGS};
@@ -46,16 +47,14 @@ impl Findings<'_> {
     }
 
     /// One sentence for each fault.
-    pub(super) fn problems(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self
-            .nodes
-            .iter()
-            .filter_map(|node| self.unreachable(node))
-            .collect();
+    pub(super) fn problems(&self) -> Vec<MachineProblem> {
+        let unreachable = |node: &Node| Some(MachineProblem::of(node.id, self.unreachable(node)?));
+        let mut problems: Vec<_> = self.nodes.iter().filter_map(unreachable).collect();
         problems.extend(self.packet_loss());
         for (node, check) in self.checks {
-            problems.extend(self.disk_faults(*node, check));
-            problems.extend(self.clock_fault(*node, check));
+            let texts = self.disk_faults(*node, check).into_iter();
+            let texts = texts.chain(self.clock_fault(*node, check));
+            problems.extend(texts.map(|text| MachineProblem::of(*node, text)));
         }
         problems
     }
@@ -88,7 +87,7 @@ impl Findings<'_> {
     }
 
     /// If packets to all other machines get lost, the fault is at this one.
-    fn packet_loss(&self) -> Vec<String> {
+    fn packet_loss(&self) -> Vec<MachineProblem> {
         let local_node = self.status.answered_by;
         let others = self
             .checks
@@ -101,17 +100,19 @@ impl Findings<'_> {
         let advice = "check the cable and the switch; `ip -s link` shows errors";
         if lossy.len() > 1 && lossy.len() == others.count() {
             let name = self.name(local_node);
-            return vec![format!(
+            let text = format!(
                 "The network loses packets between {name} and all other machines: {advice}."
-            )];
+            );
+            return vec![MachineProblem::of(local_node, text)];
         }
         let messages = lossy.into_iter().map(|(node, check)| {
-            format!(
+            let text = format!(
                 "The network loses packets between {} and {}, {} of {PINGS} in a test: {advice}.",
                 self.name(*node),
                 self.name(local_node),
                 check.lost
-            )
+            );
+            MachineProblem::of(*node, text)
         });
         messages.collect()
     }

@@ -16,6 +16,7 @@ use host::{free_bytes, used_bytes};
 use pacemaker_client::Comparison;
 use pacemaker_client::tls::{Tls, wall_clock};
 use pacemaker_core::State;
+use pacemaker_core::notifications::MachineProblem;
 
 use super::faults::Findings;
 use super::machines::{MachineChecker, MachineChecks, PINGS};
@@ -49,6 +50,13 @@ const EXPIRY_WARNING: Span = Span::seconds(2 * 3600);
 impl Members {
     /// The group, with the status that every member reports, and everything that is wrong with machines.
     pub(crate) async fn status(&self) -> Option<ClusterStatus> {
+        let (mut status, problems) = self.examine().await?;
+        status.problems = problems.into_iter().map(|problem| problem.text).collect();
+        Some(status)
+    }
+
+    /// The same with the problems apart, each with its machine.
+    pub(crate) async fn examine(&self) -> Option<(ClusterStatus, Vec<MachineProblem>)> {
         let local = self.proposer.group();
         let cluster = self
             .replica
@@ -92,7 +100,7 @@ impl Members {
                 members.push(joining_view(node));
             }
         }
-        let mut status = ClusterStatus {
+        let status = ClusterStatus {
             id: cluster,
             answered_by: NodeId(local.own),
             leader: leader.map(NodeId),
@@ -112,11 +120,10 @@ impl Members {
         let mut all = problems(&group, &findings, &statuses, wall_clock());
         // With one former member, the cluster has moved to another machine; with more, it has lost its redundancy.
         if group.voters().len() == 1 && removed.len() > 1 {
-            all.push("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`.".to_owned());
+            all.push(MachineProblem::general("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`."));
         }
         all.extend(self.other_problems(&findings, &statuses));
-        status.problems = all;
-        Some(status)
+        Some((status, all))
     }
 
     /// The problems of machines.
@@ -124,7 +131,7 @@ impl Members {
         &self,
         findings: &Findings<'_>,
         statuses: &BTreeMap<u64, MemberStatus>,
-    ) -> Vec<String> {
+    ) -> Vec<MachineProblem> {
         let skewed = statuses
             .values()
             .flat_map(|status| &status.differing_clocks)
@@ -136,10 +143,13 @@ impl Members {
             &skewed.collect(),
         ));
         problems.extend(problems_of_nodes(findings.nodes));
-        problems.extend(statuses.iter().filter_map(|(node, status)| {
-let line = status.bug.as_ref()?;
-Some(format!("Node {node} hit a bug at {line}, and one request or task failed. Please report it, with the lines from that agent's log."))
-}));
+        for (node, status) in statuses {
+            let Some(line) = &status.bug else { continue };
+            let text = format!(
+                "Node {node} hit a bug at {line}, and one request or task failed. Please report it, with the lines from that agent's log."
+            );
+            problems.push(MachineProblem::of(NodeId(*node), text));
+        }
         problems
     }
 
@@ -298,7 +308,7 @@ fn problems(
     findings: &Findings<'_>,
     statuses: &BTreeMap<u64, MemberStatus>,
     now: Timestamp,
-) -> Vec<String> {
+) -> Vec<MachineProblem> {
     let (status, mut problems) = (findings.status, Vec::new());
     let voters = group.voters();
     let alive = voters
@@ -325,14 +335,16 @@ fn problems(
     if group.is_joint {
         problems.push("The group of pacemakers is changing.".to_owned());
     }
+    let mut problems: Vec<_> = problems.into_iter().map(MachineProblem::general).collect();
     for member in &status.members {
-        problems.extend(problems_of_member(member, status.protocol, now));
+        let texts = problems_of_member(member, status.protocol, now).into_iter();
+        problems.extend(texts.map(|text| MachineProblem::of(member.node, text)));
     }
     if voters.len().is_multiple_of(2) {
-        problems.push(format!(
+        problems.push(MachineProblem::general(format!(
             "{} pacemakers vote, which is an even number: with one more, the cluster could survive one more failure. Add one with `pm cluster token --roles pacemaker,heart,router`.",
             voters.len()
-        ));
+        )));
     }
     problems
 }
@@ -379,18 +391,19 @@ fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timesta
 }
 
 /// Hearts and routers that are down, and a cluster without a working router.
-fn problems_of_nodes(nodes: &[Node]) -> Vec<String> {
+fn problems_of_nodes(nodes: &[Node]) -> Vec<MachineProblem> {
     let serves = |node: &&Node, role| node.description.roles.contains(&role);
     let is_down = |node: &&Node| node.state == NodeState::Down;
-    let mut problems: Vec<String> = nodes
+    let mut problems: Vec<_> = nodes
         .iter()
         .filter(|node| serves(node, Role::Heart) || serves(node, Role::Router))
         .filter(is_down)
         .map(|node| {
-            format!(
+            let text = format!(
                 "Node {0} ({1}) is down: it has stopped reporting. Run `systemctl start paasmaker` there, or `pm node remove {0}` if it is gone for good.",
                 node.id, node.description.name
-            )
+            );
+            MachineProblem::of(node.id, text)
         })
         .collect();
     let mut routers = nodes
@@ -398,7 +411,9 @@ fn problems_of_nodes(nodes: &[Node]) -> Vec<String> {
         .filter(|node| serves(node, Role::Router))
         .peekable();
     if routers.peek().is_some() && routers.all(|node| is_down(&node)) {
-        problems.push("No router runs: no application can be reached.".to_owned());
+        problems.push(MachineProblem::general(
+            "No router runs: no application can be reached.",
+        ));
     }
     problems
 }

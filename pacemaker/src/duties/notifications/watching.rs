@@ -193,7 +193,7 @@ impl Sources {
         if !self.replica.read(is_wanted) {
             return Vec::new();
         }
-        let problems = self.members.status().await.map(|status| status.problems);
+        let problems = self.members.examine().await.map(|(_, problems)| problems);
         self.replica
             .read(|state| state.machine_alerts(&problems.unwrap_or_default()))
     }
