@@ -160,6 +160,7 @@ features! {
     ],
     5 => [
         FailureFields: "the fields of failures",
+        UpdateSets: "remembering the backups from before updates",
     ],
 }
 

@@ -18,6 +18,7 @@ mod operations;
 mod previews;
 mod release_effects;
 mod risks;
+mod rollbacks;
 pub(crate) mod stopping;
 mod transfer;
 mod update;
@@ -72,7 +73,7 @@ impl State {
             servers: _, backups: _, rotations: _,
             detached: _, borrowed: _, going: _, staying: _, origins: _, carry_over: _, scalings: _, expires: _,
             is_resuming: _, needs_release: _, last_set: _, followed: _,
-            page_check: _, watch: _, trouble: _, update: _,
+            page_check: _, watch: _, trouble: _, update: _, update_sets: _,
         } = application;
         let ApplicationRules {
             access,

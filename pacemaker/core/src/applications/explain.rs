@@ -46,7 +46,7 @@ impl State {
         }
         for version in application.versions.values().rev() {
             // Shown until a newer version is current.
-            if let Some(reason) = &version.retreat
+            if let Some(reason) = self.describe_retreat(application, version)
                 && application
                     .current
                     .is_none_or(|current| version.number > current)

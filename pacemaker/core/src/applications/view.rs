@@ -110,7 +110,7 @@ impl State {
             repeats: version.repeats,
             change: version.change.clone(),
             revision: version.revision.clone(),
-            retreat: version.retreat.clone(),
+            retreat: self.describe_retreat(application, version),
             recipe: version.spec.recipe.clone(),
             is_untried: version.is_untried,
             instance_types: version

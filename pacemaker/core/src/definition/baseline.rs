@@ -10,7 +10,7 @@ use common::manifest::service::PARAMETERS;
 use super::compare::Effect;
 use super::define::{Define, Operation};
 use super::release_effects::{ReleaseChange, unpromoted};
-use super::risks::{endangered_data, opened_access, revived_secrets};
+use super::risks::{endangered_data, opened_access};
 use crate::command::Command;
 use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, VersionGoal};
@@ -77,21 +77,9 @@ impl Baseline {
             Some(application) => self.effects(state, application, reports),
             None => self.running.differences(&Definition::default()),
         };
-        let differences = effects.into_iter().map(
-            |Effect {
-                 part,
-                 name,
-                 text,
-                 risk,
-             }| Difference {
-                workspace: self.workspace.clone(),
-                application: self.name.clone(),
-                part,
-                name,
-                text,
-                risk,
-            },
-        );
+        let differences = effects
+            .into_iter()
+            .map(|effect| effect.on(&self.workspace, &self.name));
         differences.collect()
     }
 
@@ -142,11 +130,12 @@ impl Baseline {
                 next,
             };
             let starts = started.filter(|one| one.goal == VersionGoal::Running || switches);
-            effects.extend(revived_secrets(
-                application,
-                current,
-                starts.unwrap_or(next),
-            ));
+            let starts = ReleaseChange {
+                next: starts.unwrap_or(next),
+                ..change
+            };
+            effects.extend(starts.revived_secrets());
+            effects.extend(starts.migrated_data());
             effects.extend(change.written_files(&self.running, reports));
             if switches {
                 effects.extend(change.switch_effects());

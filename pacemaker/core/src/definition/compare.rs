@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::api::comparison::{Part, Risk};
+use common::api::comparison::{Difference, Part, Risk};
 use common::api::definitions::Stopped;
 use common::application::image::ImageSource;
 use common::application::{InstanceTypeSpec, Program, VersionSpec};
+use common::id::{ApplicationName, WorkspaceStub};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -24,6 +25,18 @@ pub(super) struct Effect {
 }
 
 impl Effect {
+    /// The effect as the API shows it.
+    pub(super) fn on(self, workspace: &WorkspaceStub, application: &ApplicationName) -> Difference {
+        Difference {
+            workspace: workspace.clone(),
+            application: application.clone(),
+            part: self.part,
+            name: self.name,
+            text: self.text,
+            risk: self.risk,
+        }
+    }
+
     /// An effect on files, data or requests.
     pub(super) fn note(text: impl Into<String>, risk: Option<Risk>) -> Self {
         Self {

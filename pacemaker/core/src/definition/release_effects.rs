@@ -28,6 +28,7 @@ pub(super) fn unpromoted(version: &Version) -> Effect {
 }
 
 /// The current release of an application and the next one, which may be the same.
+#[derive(Clone, Copy)]
 pub(super) struct ReleaseChange<'a> {
     pub(super) state: &'a State,
     pub(super) application: &'a Application,

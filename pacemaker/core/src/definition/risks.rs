@@ -91,12 +91,12 @@ fn exempts_more(running: &AccessRules, wanted: &AccessRules) -> bool {
     wanted.preflights && !running.preflights || !wanted.open_paths.iter().all(is_open)
 }
 
-/// The secrets of `next` that differ from those of `current`, but that an earlier release had.
-pub(super) fn revived_secrets(
+/// The keys of the secrets of `next` that differ from those of `current`, but that an earlier release had.
+pub(super) fn revived_keys(
     application: &Application,
     current: &Version,
     next: &Version,
-) -> Vec<Effect> {
+) -> Vec<String> {
     let secrets = |version: &Version| {
         let inherited = version
             .workspace_secrets
@@ -114,26 +114,16 @@ pub(super) fn revived_secrets(
         .filter(|(_, one)| !one.is_untried)
         .map(|(_, one)| secrets(one))
         .collect();
-    let advice = if next.is_untried {
-        ""
-    } else {
-        ": `pm rollback --code-only` keeps today's settings"
-    };
     let revived = secrets(next).into_iter().filter(|(key, value)| {
         running.get(key) != Some(value) && earlier.iter().any(|all| all.get(key) == Some(value))
     });
-    revived
-        .map(|(key, _)| {
-            effect(
-                Part::Variable,
-                &key,
-                Risk::RevivesSecret,
-                format!(
-                    "the secret `{key}` gets back a value that was replaced or removed{advice}"
-                ),
-            )
-        })
-        .collect()
+    revived.map(|(key, _)| key).collect()
+}
+
+/// The warning about one of them, which ends with `advice`.
+pub(super) fn revived_secret(key: &str, advice: &str) -> Effect {
+    let text = format!("the secret `{key}` gets back a value that was replaced or removed{advice}");
+    effect(Part::Variable, key, Risk::RevivesSecret, text)
 }
 
 fn volumes(definition: &Definition) -> impl Iterator<Item = &Volume> {

@@ -16,6 +16,7 @@ use common::job::{JobFailure, StepName};
 use common::protocol::Feature;
 
 use super::transfer::wait_until;
+use crate::limits::VERSIONS_PER_APPLICATION_MAX;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::health::PageCheck;
@@ -229,10 +230,23 @@ impl Transition<'_> {
 
     /// Ends an update whose release has become current. The previous one stays stopped, because the data has changed.
     pub(crate) fn complete_update(&mut self, id: ApplicationId) {
+        let records_sets = self.state.supports(Feature::UpdateSets);
         let application = self.application(id).filter(|one| one.update.is_some());
         let Some(application) = application else {
             return;
         };
+        if records_sets
+            && let Some(Update {
+                version,
+                set: Some(set),
+                ..
+            }) = application.update
+        {
+            application.update_sets.insert(version, set);
+            if application.update_sets.len() > VERSIONS_PER_APPLICATION_MAX {
+                application.update_sets.pop_first();
+            }
+        }
         application.watch = None;
         if let Some(from) = application.switch.and_then(|switch| switch.from) {
             self.set_version_goal(id, from, VersionGoal::Registered);

@@ -250,7 +250,8 @@ impl State {
             .values()
             .rev()
             .take_while(|one| one.number > current);
-        let (version, reason) = newer.find_map(|one| Some((one, one.retreat.as_ref()?)))?;
+        let (version, reason) = newer
+            .find_map(|version| Some((version, self.describe_retreat(application, version)?)))?;
         let typed = self.typed(application.id);
         let text = format!(
             "{reason}\nVersion {current} is current again. `pm logs {typed}` shows the output."

@@ -210,6 +210,9 @@ pub struct Application {
     /// The safe update that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<Update>,
+    /// The set of backups from before each of the last safe updates, by the release that it brought.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub update_sets: BTreeMap<VersionNumber, u64>,
 }
 
 /// An automatic change of a type's quantity.
@@ -413,6 +416,7 @@ impl Application {
             watch: None,
             trouble: None,
             update: None,
+            update_sets: BTreeMap::new(),
         }
     }
 

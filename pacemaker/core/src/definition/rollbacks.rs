@@ -1,0 +1,112 @@
+//! The risks of going back to an earlier release: its secrets return, and its code meets newer data.
+
+use common::api::comparison::{Difference, Risk};
+use common::job::{Job, JobKind};
+
+use super::compare::Effect;
+use super::release_effects::ReleaseChange;
+use super::risks::{revived_keys, revived_secret};
+use crate::records::applications::{Application, Version};
+use crate::records::users::PLATFORM;
+use crate::state::State;
+
+impl ReleaseChange<'_> {
+    pub(super) fn revived_secrets(&self) -> Vec<Effect> {
+        let advice = if self.next.is_untried {
+            ""
+        } else {
+            ": `pm rollback --code-only` keeps today's settings"
+        };
+        let keys = revived_keys(self.application, self.current, self.next);
+        keys.iter().map(|key| revived_secret(key, advice)).collect()
+    }
+
+    /// The warning if the next release has code that last ran before a safe update.
+    pub(super) fn migrated_data(&self) -> Option<Effect> {
+        let Self {
+            state,
+            application,
+            current,
+            next,
+        } = *self;
+        let has_same_code = |version: &&Version| {
+            version.source == next.source
+                && version.spec.image_sources() == next.spec.image_sources()
+        };
+        let ran = application
+            .versions
+            .values()
+            .filter(|version| !version.is_untried);
+        let last_use = ran
+            .filter(has_same_code)
+            .map(|version| version.number)
+            .max()?;
+        let mut updates = application.update_sets.iter();
+        let (update, set) =
+            updates.find(|(update, _)| last_use < **update && **update <= current.number)?;
+        let mut backups = application
+            .backups
+            .values()
+            .flat_map(|backups| &backups.kept);
+        let remedy = if backups.any(|backup| backup.set.is_some_and(|own| own.number == *set)) {
+            let typed = state.typed(application.id);
+            format!(
+                "`pm service restore {typed} --all={set}` also goes back to the data from before it, without what was written since"
+            )
+        } else {
+            "the backup from before it has been deleted".to_owned()
+        };
+        let text = format!(
+            "the older code gets the data as the update to release {update} has left it: {remedy}"
+        );
+        Some(Effect::note(text, Some(Risk::LosesData)))
+    }
+}
+
+impl State {
+    /// The reason why the platform has rolled a release back, and the secrets that this has revived.
+    pub(crate) fn describe_retreat(
+        &self,
+        application: &Application,
+        version: &Version,
+    ) -> Option<String> {
+        let reason = version.retreat.as_ref()?;
+        let restored = application
+            .current_version()
+            .filter(|current| current.number < version.number);
+        let keys = restored.map_or_else(Vec::new, |restored| {
+            revived_keys(application, version, restored)
+        });
+        if keys.is_empty() {
+            return Some(reason.clone());
+        }
+        Some(format!(
+            "{reason}. These secrets have their earlier values again: `{}`. Replace them with `pm env set {} NAME`",
+            keys.join("`, `"),
+            self.typed(application.id)
+        ))
+    }
+
+    /// The comparison of an automatic rollback, which no request has asked for. None for other jobs.
+    pub(crate) fn automatic_comparison(&self, job: &Job) -> Option<Vec<Difference>> {
+        if job.kind != JobKind::Rollback || job.by.as_deref() != Some(PLATFORM) {
+            return None;
+        }
+        let application = self.applications.get(&job.application)?;
+        let restored = application.versions.get(&job.version_number)?;
+        let mut versions = application.versions.values();
+        let failed = versions
+            .rfind(|version| version.created <= job.created && version.retreat.is_some())?;
+        let with = |release| self.definition_of(application).rolled_back(release);
+        let mut effects = with(failed).differences(&with(restored));
+        let keys = revived_keys(application, failed, restored);
+        effects.extend(keys.iter().map(|key| revived_secret(key, "")));
+        let workspace = self.stub_of(application.workspace).ok()?;
+        Some(
+            effects
+                .into_iter()
+                .map(|effect| effect.on(&workspace, &application.name))
+                .collect(),
+        )
+    }
+}
