@@ -161,6 +161,7 @@ features! {
     5 => [
         FailureFields: "the fields of failures",
         UpdateSets: "remembering the backups from before updates",
+        ScrubWithServers: "running private images while a preview is scrubbed",
     ],
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use common::api::definitions::Stopped;
-use common::application::{ReleaseSpec, ShellScript};
+use common::application::{InstanceTypeSpec, ReleaseSpec, ShellScript};
 use common::id::{ApplicationId, JobId, WorkspaceId, WorkspaceStub};
 use common::job::StepName;
 use common::manifest::service::PARAMETERS;
@@ -17,9 +17,11 @@ use common::workspace::{PREVIEW_OF, Workspace};
 
 use super::define::{Define, Operation};
 use super::{invalid, variable_name};
+use crate::instances::is_type_settled;
 use crate::jobs::waiting_step;
-use crate::records::applications::{Application, VersionTarget};
+use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::definitions::{DataSource, Definition};
+use crate::records::jobs::JobRecord;
 use crate::records::outcome::Rejection;
 use crate::state::State;
 use crate::transition::Transition;
@@ -96,6 +98,31 @@ impl State {
             );
         }
         self.define(workspace, name, wanted, Operation::Follow(Box::new(new)))
+    }
+
+    /// True for a private server, such as a database, that the scrubbing command of a preview may need now.
+    pub(crate) fn serves_scrub(
+        &self,
+        application: &Application,
+        version: &Version,
+        spec: &InstanceTypeSpec,
+    ) -> bool {
+        application.stopped == Some(Stopped::Unscrubbed)
+            && self.supports(Feature::ScrubWithServers)
+            && self.running_job(application).and_then(JobRecord::step) == Some(StepName::Release)
+            && application.is_private_server(version, spec)
+    }
+
+    /// True while a scrubbing command must wait for these servers to start.
+    pub(crate) fn awaits_scrub_servers(
+        &self,
+        application: &Application,
+        version: &Version,
+    ) -> bool {
+        version.spec.instance_types.iter().any(|spec| {
+            self.serves_scrub(application, version, spec)
+                && !is_type_settled(self, application, version, spec)
+        })
     }
 
     /// Refuses a scrubbing command that would evidently reach live data instead of the copy.

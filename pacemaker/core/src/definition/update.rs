@@ -62,14 +62,19 @@ impl Application {
         self.stopped.is_some() || update.is_some_and(|one| one.stage > UpdateStage::Preparing)
     }
 
-    /// True for a private image of the current release, such as a database, that release commands may need now.
+    /// True for a private server that the release commands of an update may need now.
     pub(crate) fn serves_migration(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
         let update = self
             .update
             .filter(|one| one.stage == UpdateStage::Migrating);
         let next = update.and_then(|update| self.versions.get(&update.version));
         next.is_some_and(|next| next.spec.release.is_some())
-            && self.current == Some(version.number)
+            && self.is_private_server(version, spec)
+    }
+
+    /// True for a private image of the current release that others connect to, such as a database.
+    pub(super) fn is_private_server(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
+        self.current == Some(version.number)
             && spec.runtime.image().is_some()
             && !spec.is_public()
             && !is_background(version, spec)

@@ -87,6 +87,9 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     let state = new_plan.state;
     let application = state.applications.get(&job.job.application)?;
     let version = application.versions.get(&job.job.version_number)?;
+    if state.awaits_scrub_servers(application, version) {
+        return None;
+    }
     let spec = version.release_type()?;
     let nodes = state.instance_nodes(None).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);

@@ -63,6 +63,12 @@ impl StepLogic for Release {
                 context.state.describe_node(node),
                 context.record.job.id
             ),
+            None if context
+                .state
+                .awaits_scrub_servers(context.application, context.version) =>
+            {
+                "the private images start, so that the scrubbing command can reach them".to_owned()
+            }
             None => "no live node can run the release commands: start a heart".to_owned(),
         }]
     }
