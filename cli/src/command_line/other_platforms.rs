@@ -5,7 +5,7 @@
 use clap::error::{ContextKind, ContextValue};
 
 /// The beginnings of foreign commands, and ours. None of them deletes anything without confirmation.
-const VERBS: [(&str, &str); 21] = [
+const VERBS: [(&str, &str); 22] = [
     ("ps", "status"),
     ("apps", "status"),
     ("ls", "status"),
@@ -16,6 +16,7 @@ const VERBS: [(&str, &str); 21] = [
     ("rm", "delete"),
     ("apps:destroy", "delete"),
     ("config", "env list"),
+    ("config:get", "env get"),
     ("config:set", "env set"),
     ("config:unset", "env unset"),
     ("ps:scale", "scale"),
@@ -30,11 +31,7 @@ const VERBS: [(&str, &str); 21] = [
 ];
 
 /// The beginnings of foreign commands without an equivalent, and what to type instead.
-const ADVICE: [(&str, &str); 5] = [
-    (
-        "env get",
-        "`pm env list APP` shows the variables, except for secrets",
-    ),
+const ADVICE: [(&str, &str); 4] = [
     (
         "backup",
         "`pm service backup APP SERVICE` backs up a database or files, and `pm cluster backup` the cluster",
@@ -51,7 +48,7 @@ const ADVICE: [(&str, &str); 5] = [
 ];
 
 /// The verbs of `pm env`, which some platforms put after the application.
-const ENV_VERBS: [&str; 6] = ["list", "set", "unset", "import", "export", "pull"];
+const ENV_VERBS: [&str; 7] = ["list", "get", "set", "unset", "import", "export", "pull"];
 
 /// Flags that may be meant for `pm` even after a remote command. Passing them on would run it somewhere else.
 const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];

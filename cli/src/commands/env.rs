@@ -6,16 +6,19 @@ mod set;
 
 pub(crate) use self::set::Assignment;
 
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView, describe_overrides,
+    CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView,
+    describe_overrides,
 };
 use common::credentials::platform_variables;
 use common::id::{ApplicationName, InstanceTypeName};
 use common::secret::Secret;
 use common::settings::VariableName;
+use host::printable;
 use pacemaker_client::dotenv;
 
 use super::job::finish;
@@ -34,6 +37,16 @@ pub(crate) enum EnvVerb {
     List {
         /// The application.
         application: ApplicationName,
+    },
+    /// Print the value of one variable, even a secret. The audit log records this.
+    Get {
+        /// The application.
+        application: ApplicationName,
+        /// The name of the variable.
+        name: VariableName,
+        /// The value that this instance type has.
+        #[arg(long = "type", value_name = "TYPE")]
+        instance_type: Option<InstanceTypeName>,
     },
     /// Set variables, all in one release.
     Set(set::SetArguments),
@@ -94,6 +107,17 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
             let settings = list(connection, application, &filter).await?;
             connection.print(&settings, |all| describe_with_platform(all))
         }
+        EnvVerb::Get {
+            application,
+            name,
+            instance_type,
+        } => {
+            let request = RevealRequest {
+                name: name.clone(),
+                instance_type: instance_type.clone(),
+            };
+            get(connection, application, &request).await
+        }
         EnvVerb::Export { application } => export(connection, application).await,
         EnvVerb::Set(arguments) => set::run(connection, arguments).await,
         EnvVerb::Pull(arguments) => pull::run(connection, arguments).await,
@@ -128,6 +152,32 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
             change(connection, application, changes.collect(), target).await
         }
     }
+}
+
+/// Prints a value as it is, so that a key can be redirected to a file. A single line gets a line break.
+async fn get(
+    connection: &Connection,
+    name: &ApplicationName,
+    request: &RevealRequest,
+) -> CommandResult {
+    let action = format!("read `{}` of `{name}`", request.name);
+    let application = connection.application(name).await?.id;
+    let variable = connection
+        .change(&REVEAL, application, request, &action)
+        .await?;
+    if let (None, Some(owner)) = (&request.instance_type, &variable.instance_type) {
+        connection.inform(&format!(
+            "this is the value of `{owner}`; --type chooses another type"
+        ));
+    }
+    let value = variable.value.reveal();
+    if connection.output.is_json() || io::stdout().is_terminal() {
+        return connection.print(&variable, |_| printable(value));
+    }
+    let ending = if value.contains('\n') { "" } else { "\n" };
+    connection
+        .output
+        .bytes(format!("{value}{ending}").as_bytes())
 }
 
 /// The settings of a release, or the current ones.

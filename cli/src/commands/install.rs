@@ -232,8 +232,8 @@ impl Installation<'_> {
             recipe.id.name, recipe.id.version
         )];
         lines.extend(deployed.urls.iter().cloned());
+        let typed = with_workspace(name.as_str(), &self.connection.workspace);
         if !is_update {
-            let typed = with_workspace(name.as_str(), &self.connection.workspace);
             let own = BTreeMap::from([("URL", url), ("APP", &typed)]);
             let steps = interpolate(&recipe.first_steps, &|key| {
                 let answer = answers.visible.get(key).map(String::as_str);
@@ -243,14 +243,15 @@ impl Installation<'_> {
         }
         for (key, password) in &answers.generated {
             lines.push(format!(
-                "{key} is {}. It is shown only now.",
+                "{key} is {}. `pm env get {typed} {key}` shows it again.",
                 password.reveal()
             ));
         }
         for key in &answers.earlier_passwords {
-            lines.extend((!is_update).then(|| {
-                format!("{key} was set before: `pm run {name} -- printenv {key}` shows it.")
-            }));
+            lines
+                .extend((!is_update).then(|| {
+                    format!("{key} was set before: `pm env get {typed} {key}` shows it.")
+                }));
         }
         lines.join("\n")
     }

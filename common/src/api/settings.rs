@@ -44,6 +44,37 @@ pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChang
     .anywhere()
     .compared();
 
+/// Read one variable, even a secret.
+pub const REVEAL: Endpoint<ApplicationId, NoQuery, Json<RevealRequest>, Json<RevealedVariable>> =
+    Endpoint::post(
+        "/v1/applications/{application}/revealed-variables",
+        "read the variable",
+        "Read the value of one variable, even a secret; the audit log records this",
+    )
+    .role(UserRole::Developer);
+
+/// A request to read a variable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RevealRequest {
+    /// The name of the variable.
+    pub name: VariableName,
+    /// The instance type whose value to read; by default, that of the application, or of the first type that has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_type: Option<InstanceTypeName>,
+}
+
+/// A variable with its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RevealedVariable {
+    /// The name of the variable.
+    pub name: VariableName,
+    /// The instance type whose value this is; none for that of the application.
+    pub instance_type: Option<InstanceTypeName>,
+    /// The value.
+    pub value: Secret,
+}
+
 /// The release whose settings to list.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SettingFilter {

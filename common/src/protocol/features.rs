@@ -162,6 +162,7 @@ features! {
         FailureFields: "the fields of failures",
         UpdateSets: "remembering the backups from before updates",
         ScrubWithServers: "running private images while a preview is scrubbed",
+        RevealedVariables: "`pm env get`",
     ],
 }
 

@@ -102,6 +102,7 @@ commands! {
     users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }
     registries { SetRegistry }
     releases::change { ChangeSettings }
+    releases::reveal { RevealVariable }
     services { RecordServices }
     services::adoption { AdoptBackup }
     services::archives { #[serde(rename = "NoteArchive")] RecordArchive }

@@ -6,8 +6,10 @@
 pub(crate) mod change;
 mod overrides;
 mod required;
+pub(crate) mod reveal;
 mod settings;
 mod untouched;
 
 pub use self::change::SettingChanges;
+pub use self::reveal::SealedVariables;
 pub(crate) use self::settings::add_to;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, LIST_MANIFEST, SettingFilter, SettingView, SettingsChanged,
+    CHANGE, ChangeSettings, LIST, LIST_MANIFEST, REVEAL, RevealRequest, RevealedVariable,
+    SettingFilter, SettingView, SettingsChanged,
 };
 use common::assignment::service_credentials;
 use common::credentials::references;
@@ -18,6 +19,7 @@ use pacemaker_core::command::{self, Command, Outcome};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::settings::Value;
 use pacemaker_core::records::users::Scope;
+use pacemaker_core::releases::SealedVariables;
 
 use super::users::unknown_scope;
 use crate::http::Api;
@@ -30,6 +32,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&LIST, list),
         typed(&LIST_MANIFEST, list_manifest),
         typed(&CHANGE, change),
+        typed(&REVEAL, reveal),
     ]
 }
 
@@ -70,6 +73,47 @@ async fn list_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Ve
     let views =
         api.read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
     views.ok_or_else(|| unknown_scope(None, Some(call.path)))
+}
+
+/// Answers only after the audit log has the entry.
+async fn reveal(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, RevealRequest>,
+) -> ApiResult<RevealedVariable> {
+    let RevealRequest {
+        name,
+        instance_type,
+    } = call.body;
+    api.catch_up().await;
+    let found = api.read(|state| {
+        let application = state.applications().get(&call.path)?;
+        application.variables_with(&name, instance_type.as_ref())
+    });
+    let Some(SealedVariables {
+        instance_type,
+        mut env,
+        mut secrets,
+        mut services,
+    }) = found
+    else {
+        let text = format!("There is no variable `{name}`; `pm env list` shows the names.");
+        return Err(Failure::not_found("variable_not_found", text));
+    };
+    let command = Command::RevealVariable(command::RevealVariable {
+        application: call.path,
+        name: name.clone(),
+    });
+    api.propose(call.key.without_key().once(command)).await?;
+    let sealer = &api.context.sealer;
+    let opened = sealer.open_all(&mut env, &secrets);
+    let opened = opened.and_then(|()| sealer.open_services(&mut services, &mut env, &mut secrets));
+    opened.map_err(|error| Failure::internal("opening a secret", &error))?;
+    let value = Secret::new(env.remove(name.as_str()).unwrap_or_default());
+    Ok(RevealedVariable {
+        name,
+        instance_type,
+        value,
+    })
 }
 
 /// The variables of the current release that are not settings. Those of services count as secrets.

@@ -115,7 +115,7 @@ pub(super) fn add_to_manifest(used: &BTreeSet<String>, scope: &Scope, draft: &mu
     let new: Vec<&str> = new.map(String::as_str).collect();
     if !new.is_empty() {
         draft.notice(format!(
-            "these secrets are generated, and `pm run APP --type TYPE -- printenv` shows those of a type: {}",
+            "these secrets are generated, and `pm env get APP NAME` shows each: {}",
             new.join(" ")
         ));
     }

@@ -153,7 +153,7 @@ fn missing_secret_is_generated_required_or_left_out() {
         stack.image("a").command.as_deref(),
         Some("serve --key '${SIGNING_KEY:?}' -a -b")
     );
-    stack.assert_says("are generated, and `pm run My-shop --type TYPE -- printenv` shows those of a type: PW SIGNING_KEY");
+    stack.assert_says("are generated, and `pm env get My-shop NAME` shows each: PW SIGNING_KEY");
     assert_eq!(
         Vec::from_iter(stack.project.needs.required.keys()),
         ["LICENSE"]
