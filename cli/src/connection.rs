@@ -14,6 +14,7 @@ use std::path::Path;
 use agent::random_text;
 use common::api::{ApplicationView, Endpoint, Form, Json, Names, NoQuery};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
+use common::plan::PlanItem;
 use pacemaker_client::tls::Tls;
 use pacemaker_client::{Client, ResponseForm};
 use serde::Serialize;
@@ -166,6 +167,11 @@ impl Connection {
     /// Prints a line of progress.
     pub(crate) fn inform(&self, text: &str) {
         self.progress.line(text);
+    }
+
+    /// Prints a warning.
+    pub(crate) fn warn(&self, text: impl Into<String>) {
+        self.progress.item(&PlanItem::warning(text));
     }
 
     /// Reads a resource. `action` completes "could not …" in the error.

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::{fmt, io};
 
 use common::api::ProblemCode;
+use common::api::stories::{JobStory, NextStep};
 use common::id::JobId;
 use common::job::JobFailure;
 use common::manifest::{Fault, render_faults};
@@ -107,6 +108,12 @@ pub(crate) struct ErrorDetails {
     /// The failure of that job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<JobFailure>,
+    /// The facts that the job began with.
+    #[serde(flatten)]
+    pub(crate) story: JobStory,
+    /// The commands that help after it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) next_steps: Vec<NextStep>,
     /// The exit code of the process.
     #[serde(skip)]
     pub(crate) exit_code: u8,
@@ -144,6 +151,8 @@ impl CommandError {
             rendered: String::new(),
             job: None,
             failure: None,
+            story: JobStory::default(),
+            next_steps: Vec::new(),
             exit_code: EXIT_FAILED,
             is_reported: false,
         }))

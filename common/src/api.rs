@@ -48,6 +48,7 @@ pub mod settings;
 pub mod ssh_keys;
 pub mod standby;
 pub mod statistics;
+pub mod stories;
 pub mod tokens;
 pub mod upgrades;
 pub mod usage;

@@ -40,6 +40,7 @@ pub mod network;
 pub mod node;
 pub mod origin;
 pub mod peers;
+pub mod plan;
 pub mod protocol;
 pub mod public_url;
 pub mod recipe;

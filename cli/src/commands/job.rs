@@ -6,12 +6,13 @@ use clap::Subcommand;
 use common::api::jobs::{ABORT, LIST};
 use common::api::{ApplicationView, JobFilter, JobStarted, JobView};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
-use common::job::{Job, JobKind};
+use common::job::{Job, JobKind, JobState};
 use host::printable;
 use serde::Serialize;
 
 use crate::connection::Connection;
 use crate::connection::follow::{follow, step_line};
+use crate::connection::review::describe;
 use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::value;
@@ -66,7 +67,9 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResul
             // The exit code is that of the job, even if the names cannot be read.
             let names = names(connection).await.unwrap_or_default();
             let named = NamedJob::new(&view, &view.job, &names);
-            connection.print(&named, |_| ended(&view.job, &view.urls))
+            connection.print(&named, |_| {
+                ended(&view.job, &view.urls) + &first_steps(&view)
+            })
         }
         JobVerb::Abort { job } => abort(connection, *job).await,
     }
@@ -230,6 +233,15 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         duration(job),
         job.by.as_deref().unwrap_or("-")
     );
+    let plan = view
+        .story
+        .plan
+        .iter()
+        .map(|item| printable(&item.labeled()));
+    let lines: Vec<String> = plan.chain(describe(&view.story.comparison)).collect();
+    if !lines.is_empty() {
+        text = text + &lines.join("\n") + "\n\n";
+    }
     for step in &job.steps {
         text.push_str(&step_line(job.kind, step));
         text.push('\n');
@@ -249,7 +261,18 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         text.push_str(url);
         text.push('\n');
     }
-    text
+    for step in &view.next_steps {
+        text.push_str(&format!("next: `{}` {}\n", step.command, step.purpose));
+    }
+    text + &first_steps(view)
+}
+
+/// The first steps of a recipe that the job has installed.
+fn first_steps(view: &JobView) -> String {
+    match (&view.story.first_steps, view.job.state) {
+        (Some(steps), JobState::Succeeded) => printable(steps),
+        _ => String::new(),
+    }
 }
 
 async fn abort(connection: &Connection, job: JobId) -> CommandResult {

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::variant_name;
-use crate::terminal::suggestion::typed_application;
 
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
@@ -58,12 +57,6 @@ pub(crate) async fn follow(
         JobState::Succeeded => Ok(view),
         JobState::Failed => {
             let mut error = failure(&view, action);
-            if let Some(command) = full_output(connection, &view.job).await {
-                error.next = Some(format!(
-                    "`{command}` shows its whole output, and `pm why job:{job}` explains the failure; {}",
-                    view.job.describe_leftovers()
-                ));
-            }
             let mut tail = error.output.lines().rev();
             let last = tail.find(|line| !line.trim().is_empty()).map(str::to_owned);
             error.is_output_shown = last.is_some() && last == output.last.take();
@@ -79,20 +72,6 @@ pub(crate) async fn follow(
             Err(CommandError::failed(action, "the job stopped without a final state").job(job))
         }
     }
-}
-
-/// The command that shows the whole output of a failed instance, if its log is readable.
-async fn full_output(connection: &Connection, job: &Job) -> Option<String> {
-    let instance = job.failure.as_ref()?.instance?;
-    let view = connection.client.application(job.application).await.ok()?;
-    let types = view.versions.iter().flat_map(|one| &one.instance_types);
-    let mut known = types
-        .flat_map(|instance_type| &instance_type.instances)
-        .map(|one| one.id)
-        .chain(view.gone.iter().map(|gone| gone.id));
-    known
-        .any(|id| id == instance)
-        .then(|| format!("pm logs {} --instance {instance}", typed_application(&view)))
 }
 
 fn interruption(job: JobId, action: &str) -> CommandError {
@@ -114,6 +93,14 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     let Some(failure) = &view.job.failure else {
         return CommandError::new(code::JOB_FAILED, action, format!("job {job} failed")).job(job);
     };
+    let steps = view
+        .next_steps
+        .iter()
+        .map(|step| format!("`{}` {}", step.command, step.purpose));
+    // Older clusters name none.
+    let steps = steps
+        .reduce(|first, second| format!("{first}, and {second}"))
+        .unwrap_or_else(|| format!("`pm why job:{job}` explains the failure"));
     let cause = error_line(&failure.output_tail).map(|line| line + "\n");
     let mut error = CommandError::new(
         code::JOB_FAILED,
@@ -126,11 +113,9 @@ fn failure(view: &JobView, action: &str) -> CommandError {
             failure.message
         ),
     )
-    .next(format!(
-        "`pm why job:{job}` explains the failure; {}",
-        view.job.describe_leftovers()
-    ))
+    .next(format!("{steps}; {}", view.job.describe_leftovers()))
     .job(job);
+    (error.story, error.next_steps) = (view.story.clone(), view.next_steps.clone());
     error.output.clone_from(&failure.output_tail);
     error.failure = Some(failure.clone());
     error

@@ -1,13 +1,13 @@
 //! Serializes changes of an application: each waits until the previous one is done.
 
 use common::api::ProblemCode;
-use common::id::{ApplicationName, Generation};
+use common::id::{ApplicationName, Generation, JobId};
 
 use crate::connection::Connection;
 use crate::error::CommandResult;
 
 /// Requests a change. If another change of the application is in progress, this prints a message, waits for its end,
-/// and tries again.
+/// and tries again. A dry run does not wait.
 pub(crate) async fn when_idle<T>(
     connection: &Connection,
     name: &ApplicationName,
@@ -19,24 +19,33 @@ pub(crate) async fn when_idle<T>(
         if !answer
             .as_ref()
             .is_err_and(|error| error.code == ProblemCode::Busy)
+            || connection.review.is_dry_run
         {
             return answer;
         }
         // The job may have ended in the meantime.
-        let Some(job) = connection.application(name).await?.job else {
-            continue;
-        };
-        connection.inform(&format!(
-            "waiting for job {job} of `{name}` to finish (`pm job abort {job}` aborts it)"
-        ));
-        let mut after = Generation(0);
-        loop {
-            let view = connection.client.watch_job(job, after).await;
-            match view.map_err(connection.failed(format!("wait for job {job}")))? {
-                Some(view) if view.job.state.is_final() => break,
-                Some(view) => after = view.generation,
-                None => {}
-            }
+        if let Some(job) = connection.application(name).await?.job {
+            wait_for(connection, name, job).await?;
+        }
+    }
+}
+
+/// Waits for the end of a job of an application, and says so.
+pub(crate) async fn wait_for(
+    connection: &Connection,
+    name: &ApplicationName,
+    job: JobId,
+) -> CommandResult {
+    connection.inform(&format!(
+        "waiting for job {job} of `{name}` to finish (`pm job abort {job}` aborts it)"
+    ));
+    let mut after = Generation(0);
+    loop {
+        let view = connection.client.watch_job(job, after).await;
+        match view.map_err(connection.failed(format!("wait for job {job}")))? {
+            Some(view) if view.job.state.is_final() => return Ok(()),
+            Some(view) => after = view.generation,
+            None => {}
         }
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _};
 use common::api::ProblemCode;
 use common::api::comparison::{Difference, DryRun};
 use common::api::{Endpoint, Form, Names, NoQuery};
+use common::plan::{PlanItem, PlanItemKind};
 use host::printable;
 use serde::Serialize;
 
@@ -29,7 +30,7 @@ impl Connection {
         names: P,
         body: &B::Value,
         action: &str,
-    ) -> CommandResult<Option<Vec<Difference>>> {
+    ) -> CommandResult<Option<DryRun>> {
         match self
             .client
             .dry_run(endpoint, &endpoint.path_to(&names), body)
@@ -43,7 +44,7 @@ impl Connection {
             {
                 Ok(None)
             }
-            result => Ok(Some(result.map_err(self.failed(action))?.comparison)),
+            result => Ok(Some(result.map_err(self.failed(action))?)),
         }
     }
 
@@ -55,79 +56,90 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult {
-        let asks = self.review.asks && io::stdin().is_terminal() && io::stderr().is_terminal();
-        // With JSON, the stderr of a script is reserved for an error.
-        if !self.review.is_dry_run && (!endpoint.is_compared || self.output.is_json() && !asks) {
-            return Ok(());
-        }
-        let comparison = self
-            .compare(endpoint, names, body, action)
-            .await?
-            .unwrap_or_default();
-        self.show_comparison(&comparison)?;
-
-        if asks && comparison.iter().any(Difference::needs_consent) {
-            self.progress.clear();
-            let mut lines = if self.output.is_json() {
-                describe(&comparison)
-            } else {
-                Vec::new()
-            };
-            lines.push("This change needs your consent.".to_owned());
-            confirm::ask(
-                &lines.join("\n"),
-                "yes",
-                action,
-                "to skip the question, add --yes",
-            )?;
+        if self.review.is_dry_run || endpoint.is_compared && self.shows_comparisons() {
+            let dry_run = self.compare(endpoint, names, body, action).await?;
+            self.ask_for_consent(&dry_run.unwrap_or_default(), action)?;
         }
         Ok(())
     }
 
-    /// Prints a comparison as progress. That of a dry run is its result, and ends the verb.
-    pub(crate) fn show_comparison(&self, comparison: &[Difference]) -> CommandResult {
-        let lines = describe(comparison);
-        if !self.review.is_dry_run {
-            lines.iter().for_each(|line| self.inform(line));
+    /// True if a person is asked before a risky change.
+    pub(crate) fn asks(&self) -> bool {
+        self.review.asks && io::stdin().is_terminal() && io::stderr().is_terminal()
+    }
+
+    /// False for a script that gets JSON, whose stderr is reserved for an error.
+    pub(crate) fn shows_comparisons(&self) -> bool {
+        self.review.is_dry_run || !self.output.is_json() || self.asks()
+    }
+
+    /// Shows a comparison, and asks if it has a warning.
+    pub(crate) fn ask_for_consent(&self, dry_run: &DryRun, action: &str) -> CommandResult {
+        self.show_comparison(dry_run)?;
+        if !self.asks() || !dry_run.comparison.iter().any(Difference::needs_consent) {
             return Ok(());
         }
         self.progress.clear();
-        let text = if lines.is_empty() {
-            "Nothing would change.".to_owned()
+        let mut lines = if self.output.is_json() {
+            describe(&dry_run.comparison)
         } else {
-            lines.join("\n")
+            Vec::new()
         };
-        self.print(
-            &DryRun {
-                comparison: comparison.to_vec(),
-            },
-            |_| text,
-        )?;
+        lines.push("This change needs your consent.".to_owned());
+        confirm::ask(
+            &lines.join("\n"),
+            "yes",
+            action,
+            "to skip the question, add --yes",
+        )
+    }
+
+    /// Prints a comparison as progress. That of a dry run is its result, and ends the verb.
+    pub(crate) fn show_comparison(&self, dry_run: &DryRun) -> CommandResult {
+        if !self.review.is_dry_run {
+            for (heading, items) in groups(&dry_run.comparison) {
+                self.inform(&heading);
+                items.iter().for_each(|item| self.progress.item(item));
+            }
+            return Ok(());
+        }
+        self.progress.clear();
+        self.print(dry_run, |_| match &dry_run.comparison[..] {
+            [] => "Nothing would change.".to_owned(),
+            comparison => describe(comparison).join("\n"),
+        })?;
         Err(CommandError::silent_exit(0))
     }
 }
 
-fn describe(comparison: &[Difference]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for group in comparison.chunk_by(|one, other| {
-        (&one.workspace, &one.application) == (&other.workspace, &other.application)
-    }) {
-        lines.push(format!(
+/// The lines of a comparison.
+pub(crate) fn describe(comparison: &[Difference]) -> Vec<String> {
+    let lines = groups(comparison).flat_map(|(heading, items)| {
+        let items = items.into_iter().map(|item| printable(&item.labeled()));
+        std::iter::once(heading).chain(items)
+    });
+    lines.collect()
+}
+
+/// A heading for each application of a comparison, and its effects. The warnings come last, next to the question.
+fn groups(comparison: &[Difference]) -> impl Iterator<Item = (String, Vec<PlanItem>)> {
+    let groups = comparison.chunk_by(|first, second| {
+        (&first.workspace, &first.application) == (&second.workspace, &second.application)
+    });
+    groups.map(|group| {
+        let (warnings, others): (Vec<_>, Vec<_>) =
+            group.iter().partition(|effect| effect.needs_consent());
+        let others = others.iter().map(|effect| PlanItem {
+            kind: PlanItemKind::Conclusion,
+            ..PlanItem::notice(&effect.text)
+        });
+        let warnings = warnings
+            .iter()
+            .map(|effect| PlanItem::warning(&effect.text));
+        let heading = format!(
             "changes to {}/{}:",
             group[0].workspace, group[0].application
-        ));
-        let (warnings, others): (Vec<_>, Vec<_>) =
-            group.iter().partition(|one| one.needs_consent());
-        lines.extend(
-            others
-                .iter()
-                .map(|one| format!("  {}", printable(&one.text))),
         );
-        lines.extend(
-            warnings
-                .iter()
-                .map(|one| format!("warning: {}", printable(&one.text))),
-        );
-    }
-    lines
+        (heading, others.chain(warnings).collect())
+    })
 }

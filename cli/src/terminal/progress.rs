@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use common::plan::{PlanItem, PlanItemKind};
 use common::size::ByteSize;
 use host::printable;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -56,7 +57,22 @@ impl Progress {
 
     /// Prints a permanent line.
     pub(crate) fn line(&self, text: &str) {
-        let text = printable(text);
+        self.print(printable(text));
+    }
+
+    /// Prints an item of a plan. On a terminal, a warning is bold and yellow, unless `NO_COLOR` is set.
+    pub(crate) fn item(&self, item: &PlanItem) {
+        let text = printable(&item.labeled());
+        let has_color = self.mode == Mode::Terminal
+            && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+        if has_color && item.kind == PlanItemKind::Warning {
+            self.print(format!("\x1b[1;33m{text}\x1b[0m"));
+        } else {
+            self.print(text);
+        }
+    }
+
+    fn print(&self, text: String) {
         match self.mode {
             Mode::Silent => {}
             Mode::Lines => write_stderr(&text),

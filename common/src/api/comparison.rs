@@ -4,8 +4,11 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
+use crate::digest::Digest;
 use crate::id::{ApplicationName, WorkspaceStub};
+use crate::plan::PlanItem;
 
 /// The path of the dry run of a change. An older pacemaker would ignore a header or a query, and make the change.
 #[must_use]
@@ -18,6 +21,27 @@ pub fn dry_run_path(path: &str) -> String {
 pub struct DryRun {
     /// The effects that the request would have.
     pub comparison: Vec<Difference>,
+    /// The ID of the comparison, which a deployment can name in `confirms`. Older pacemakers have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<Digest>,
+    /// The conclusions, notices and warnings of a deployment.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub plan: Vec<PlanItem>,
+    /// The first steps of a recipe that would be installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_steps: Option<String>,
+}
+
+/// The ID of a comparison. Of the notes on files and requests, only the risks count: their sizes change all the time.
+#[must_use]
+pub fn comparison_id(comparison: &[Difference]) -> Digest {
+    let effects = comparison.iter().filter_map(|effect| {
+        if effect.part == Part::Other {
+            return effect.risk.map(|risk| json!(risk));
+        }
+        Some(json!(effect))
+    });
+    Digest::of(effects.collect::<Value>().to_string().as_bytes())
 }
 
 /// One effect of a change. It never contains the value of a variable.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::stories::{JobStory, NextStep};
 use super::{
     Access, Content, Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Octets, Reply, Text, Watch,
     WatchQuery,
@@ -98,4 +99,10 @@ pub struct JobView {
     /// The URL of the deployed version once it serves requests, as `http://host:port/`.
     #[serde(default)]
     pub urls: Vec<String>,
+    /// The facts that it began with.
+    #[serde(flatten)]
+    pub story: JobStory,
+    /// The commands that help now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_steps: Vec<NextStep>,
 }

@@ -163,6 +163,7 @@ features! {
         UpdateSets: "remembering the backups from before updates",
         ScrubWithServers: "running private images while a preview is scrubbed",
         RevealedVariables: "`pm env get`",
+        JobStories: "the plans and comparisons of jobs",
     ],
 }
 

@@ -75,6 +75,7 @@ impl State {
             command,
             fingerprint,
             by,
+            story,
         } = once;
         if key.is_empty() || key.chars().count() > ONCE_KEY_MAX_CHARACTERS {
             return Err(RejectionCode::Invalid.with(format!(
@@ -105,8 +106,20 @@ impl State {
         if let Some(draft) = draft {
             self.record_change(draft, command, &outcome);
         }
+        if let Outcome::Job { job, .. } = &outcome
+            && let Some(record) = self.jobs.get_mut(job)
+        {
+            record.story.clone_from(story);
+        }
         self.remember(key, fingerprint, outcome.clone(), ctx.index);
         Ok(outcome)
+    }
+
+    /// The outcome of the request with this idempotency key and fingerprint, if it has been applied.
+    #[must_use]
+    pub fn outcome_of(&self, key: &str, fingerprint: &Digest) -> Option<&Outcome> {
+        let record = self.once.get(key)?;
+        (record.fingerprint == *fingerprint).then_some(&record.outcome)
     }
 
     fn remember(&mut self, key: &str, fingerprint: Digest, outcome: Outcome, index: Generation) {

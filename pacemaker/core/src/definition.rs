@@ -43,7 +43,7 @@ use crate::records::rules::ApplicationRules;
 use crate::records::users::Scope;
 use crate::state::State;
 
-pub use self::baseline::Baseline;
+pub use self::baseline::{Baseline, Rehearsal};
 pub use self::compile::read_manifest;
 pub use self::define::Operation;
 pub use self::document::Unmentioned;

@@ -1,6 +1,7 @@
 //! Comparisons and dry runs, for every endpoint that declares them.
 //!
 //! In a dry run, the same handler reads and changes a copy of the state. So it cannot differ from the real request.
+//! A real change is first rehearsed on a copy too, so that its job can be stored with its comparison.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -9,11 +10,14 @@ use axum::body::to_bytes;
 use axum::extract::{self, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use common::api::comparison::{Difference, DryRun};
-use common::id::Generation;
+use common::api::ProblemCode;
+use common::api::comparison::{Difference, DryRun, comparison_id};
+use common::api::stories::JobStory;
+use common::digest::Digest;
+use common::protocol::Feature;
 use pacemaker_core::State;
-use pacemaker_core::command::{ApplyContext, Command, Outcome, Rejection};
-use pacemaker_core::definition::Baseline;
+use pacemaker_core::command::{Command, Outcome, Rejection};
+use pacemaker_core::definition::{Baseline, Rehearsal};
 use serde_json::{Value, json};
 
 use super::Api;
@@ -24,6 +28,8 @@ tokio::task_local! {
     static BASELINES: RefCell<Vec<Baseline>>;
     /// The state of a dry run.
     static COPY: RefCell<State>;
+    /// The story of its job.
+    static STORY: RefCell<JobStory>;
 }
 
 /// True within a dry run.
@@ -41,33 +47,86 @@ impl Api {
         }
     }
 
+    /// Changes the copy of a dry run. None in a real request.
+    pub(super) fn change_copy<T>(change: impl FnOnce(&mut State) -> T) -> Option<T> {
+        COPY.try_with(|state| change(&mut state.borrow_mut())).ok()
+    }
+
     /// Proposes a command, and turns refusals and errors into failures. A dry run applies it to its copy instead.
     pub(super) async fn propose(&self, command: Command) -> ApiResult<Outcome> {
+        let is_compared = BASELINES.try_with(|_| ()).is_ok();
+        if !is_compared || is_dry_run() || !self.read(State::protocol).supports(Feature::JobStories)
+        {
+            return self.send(command).await;
+        }
+        // Only the leader refuses a command, because this pacemaker may be behind.
+        let rehearsal = self.rehearse(std::slice::from_ref(&command)).await.ok();
+        let Some(comparison) = rehearsal.and_then(|rehearsal| rehearsal.of_job) else {
+            return self.send(command).await;
+        };
+        let story = JobStory {
+            comparison,
+            ..JobStory::default()
+        };
+        self.send(command.with_story(story)).await
+    }
+
+    /// Proposes the commands of one change, of which the last begins a job. Nothing is proposed if one of them would be
+    /// refused, or if the comparison is not the one that the request `confirms`.
+    pub(super) async fn propose_job(
+        &self,
+        mut commands: Vec<Command>,
+        mut story: JobStory,
+        confirms: Option<&Digest>,
+    ) -> ApiResult<Outcome> {
+        if is_dry_run() {
+            STORY.with(|own| own.replace(story));
+        } else {
+            let rehearsal = self.rehearse(&commands).await?;
+            if confirms.is_some_and(|id| *id != comparison_id(&rehearsal.comparison)) {
+                return Err(Failure::conflict(
+                    ProblemCode::ComparisonStale.as_str(),
+                    "The comparison is out of date.",
+                    "The application has changed since the comparison that this request confirms: do the dry run again.",
+                ));
+            }
+            if self.read(State::protocol).supports(Feature::JobStories) {
+                story.comparison = rehearsal.of_job.unwrap_or_default();
+                let last = commands.pop();
+                commands.extend(last.map(|command| command.with_story(story)));
+            }
+        }
+        let mut outcome = Outcome::Done;
+        for command in commands {
+            outcome = self.send(command).await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn rehearse(&self, commands: &[Command]) -> Result<Rehearsal, Rejection> {
+        // Without a leader, only the written files are unknown.
+        let reports = self.leader.node_reports().await.unwrap_or_default();
+        self.replica
+            .copy()
+            .state
+            .rehearse(commands, self.replica.now(), &reports)
+    }
+
+    async fn send(&self, command: Command) -> ApiResult<Outcome> {
         // Other endpoints have no baselines.
         BASELINES
             .try_with(|known| {
                 self.read(|state| Baseline::record(&mut known.borrow_mut(), state, &command));
             })
             .unwrap_or_default();
-        match COPY.try_with(|state| self.rehearse(&mut state.borrow_mut(), &command)) {
-            Ok(result) => Ok(result?),
-            Err(_) => Ok(self.proposer.propose(command).await??),
+        match Self::change_copy(|state| state.apply_next(&command, self.replica.now())) {
+            Some(result) => Ok(result?),
+            None => Ok(self.proposer.propose(command).await??),
         }
-    }
-
-    fn rehearse(&self, state: &mut State, command: &Command) -> Result<Outcome, Rejection> {
-        let index = Generation(state.applied().0 + 1);
-        state.apply(
-            command,
-            &ApplyContext {
-                now: self.replica.now(),
-                index,
-            },
-        )
     }
 }
 
-/// Answers a request with nothing but its comparison.
+/// Answers a request with nothing but its plan and its comparison.
 pub(super) async fn dry_run(
     extract::State(api): extract::State<Arc<Api>>,
     request: Request,
@@ -75,10 +134,25 @@ pub(super) async fn dry_run(
 ) -> Response {
     api.catch_up().await;
     let copy = RefCell::new(api.replica.copy().state);
-    match COPY.scope(copy, compare(&api, request, next)).await {
-        (_, Some(comparison)) => axum::Json(DryRun { comparison }).into_response(),
-        (refusal, None) => refusal,
-    }
+    let handled = async {
+        (
+            compare(&api, request, next).await,
+            STORY.with(RefCell::take),
+        )
+    };
+    let ((response, comparison), story) = COPY
+        .scope(copy, STORY.scope(RefCell::default(), handled))
+        .await;
+    let Some(comparison) = comparison else {
+        return response;
+    };
+    axum::Json(DryRun {
+        id: Some(comparison_id(&comparison)),
+        comparison,
+        plan: story.plan,
+        first_steps: story.first_steps,
+    })
+    .into_response()
 }
 
 /// Adds the comparison to a response that is a JSON object.

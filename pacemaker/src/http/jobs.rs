@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::consensus::peer_requests::{FORWARDED, LOG_LENGTH};
 use crate::http::Api;
+use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Query, Raw, list_length};
@@ -69,6 +70,7 @@ async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
 
 async fn view(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(job): Path<JobId>,
     Query(query): Query<WatchQuery>,
 ) -> ApiResult<Response> {
@@ -85,6 +87,14 @@ async fn view(
             let version = application.and_then(|one| one.versions.get(&view.job.version_number));
             if version.is_some_and(|one| one.spec.starts_at_handover()) {
                 view.job.hide_empty_start();
+            }
+            // Like the settings, these may have commands and names that are not for viewers.
+            if !caller.has_role(
+                state,
+                UserRole::Developer,
+                Scope::Application(view.job.application),
+            ) {
+                (view.story.plan, view.story.first_steps) = Default::default();
             }
             Ok(Some(view))
         })

@@ -19,7 +19,7 @@ impl State {
     #[must_use]
     pub fn job_view(&self, job: JobId, routers: RouterPorts) -> Option<JobView> {
         let record = self.jobs.get(&job)?;
-        let urls = self
+        let urls: Vec<String> = self
             .applications
             .get(&record.job.application)
             .and_then(|application| {
@@ -30,6 +30,8 @@ impl State {
         Some(JobView {
             generation: record.generation,
             job: record.job.clone(),
+            story: self.story_of(record, urls.first()),
+            next_steps: self.next_steps(&record.job),
             urls,
         })
     }

@@ -1,5 +1,6 @@
 //! Commands with an idempotency key, and how a repeated one is recognized.
 
+use common::api::stories::JobStory;
 use common::digest::Digest;
 use common::protocol::Feature;
 use common::time::Timestamp;
@@ -27,6 +28,9 @@ pub struct Once {
     /// The author, from the same protocol version on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Author>,
+    /// The story of the job that the command begins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story: Option<Box<JobStory>>,
 }
 
 impl LogCommand for Once {
@@ -37,9 +41,11 @@ impl LogCommand for Once {
             fingerprint,
             // The author is left out until every program supports it.
             by: _,
+            story,
         } = self;
         let feature = fingerprint.is_some().then_some(Feature::Fingerprints);
-        Feature::newest([feature, command.needs()])
+        let story = story.as_ref().map(|_| Feature::JobStories);
+        Feature::newest([feature, story, command.needs()])
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -90,6 +96,7 @@ impl Command {
             command: Box::new(self),
             fingerprint: None,
             by: None,
+            story: None,
         })
     }
 
@@ -98,6 +105,16 @@ impl Command {
     pub fn with_author(mut self, by: Option<Author>) -> Self {
         if let Self::Once(once) = &mut self {
             once.by = by;
+        }
+        self
+    }
+
+    /// The command with the story of its job, if it has a key.
+    #[must_use]
+    pub fn with_story(mut self, mut story: JobStory) -> Self {
+        if let Self::Once(once) = &mut self {
+            story.shorten();
+            once.story = Some(Box::new(story));
         }
         self
     }

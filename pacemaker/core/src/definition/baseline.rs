@@ -3,9 +3,10 @@
 use common::api::backups::BackupReason;
 use common::api::comparison::{Difference, Risk};
 use common::api::definitions::Stopped;
-use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, Generation, JobId, VersionNumber, WorkspaceStub};
 use common::job::{JobKind, StepName};
 use common::manifest::service::PARAMETERS;
+use common::time::Timestamp;
 
 use super::compare::Effect;
 use super::define::{Define, Operation};
@@ -15,6 +16,7 @@ use crate::command::Command;
 use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::definitions::{DataSource, Definition};
+use crate::records::outcome::{ApplyContext, Outcome, Rejection};
 use crate::records::users::Scope;
 use crate::state::State;
 
@@ -26,6 +28,15 @@ pub struct Baseline {
     running: Definition,
     current: Option<VersionNumber>,
     job: Option<JobId>,
+}
+
+/// The effects that commands would have.
+#[derive(Debug)]
+pub struct Rehearsal {
+    /// The effects on all applications.
+    pub comparison: Vec<Difference>,
+    /// The effects on the application whose job they begin; none without a job.
+    pub of_job: Option<Vec<Difference>>,
 }
 
 impl Baseline {
@@ -241,6 +252,51 @@ impl Baseline {
 }
 
 impl State {
+    /// Applies commands to this copy of the state. Returns the outcome of the last, and the effects of all.
+    ///
+    /// # Errors
+    /// The first refusal.
+    pub fn rehearse(
+        mut self,
+        commands: &[Command],
+        now: Timestamp,
+        reports: &NodeReports,
+    ) -> Result<Rehearsal, Rejection> {
+        let (mut baselines, mut outcome) = (Vec::new(), Outcome::Done);
+        for command in commands {
+            Baseline::record(&mut baselines, &self, command);
+            outcome = self.apply_next(command, now)?;
+        }
+        let effects = baselines
+            .iter()
+            .flat_map(|baseline| baseline.compare(&self, reports));
+        let comparison: Vec<Difference> = effects.collect();
+        let Outcome::Job { application, .. } = outcome else {
+            return Ok(Rehearsal {
+                comparison,
+                of_job: None,
+            });
+        };
+        // The viewers of a job must not learn about another workspace.
+        let (workspace, _) = self.scope_names(Scope::Application(application));
+        let own = comparison
+            .iter()
+            .filter(|effect| Some(&effect.workspace) == workspace.as_ref());
+        Ok(Rehearsal {
+            of_job: Some(own.cloned().collect()),
+            comparison,
+        })
+    }
+
+    /// Applies a command to a copy of the state, as if it were the next in the log.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply).
+    pub fn apply_next(&mut self, command: &Command, now: Timestamp) -> Result<Outcome, Rejection> {
+        let index = Generation(self.applied.0.saturating_add(1));
+        self.apply(command, &ApplyContext { now, index })
+    }
+
     pub(super) fn is_being_published(&self, id: ApplicationId) -> bool {
         self.transfers
             .values()

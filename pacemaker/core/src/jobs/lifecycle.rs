@@ -65,6 +65,7 @@ impl Transition<'_> {
             builder: None,
             run: None,
             undo: None,
+            story: None,
         };
         self.state.jobs.insert(id, record);
         self.prune_jobs(target.application);

@@ -1,6 +1,7 @@
 //! The record of a job.
 
 use common::api::VersionState;
+use common::api::stories::JobStory;
 use common::id::{Generation, InstanceTypeName, NodeId, ServiceName};
 use common::job::{Job, JobState, StepName};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,9 @@ pub struct JobRecord {
     /// Set while it brings a new definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<Box<DefinitionUndo>>,
+    /// The facts that it began with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story: Option<Box<JobStory>>,
 }
 
 impl JobRecord {

@@ -1,0 +1,91 @@
+//! The plan of a deployment: the conclusions from a project's files, and the notices and warnings about them.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One line of a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanItem {
+    /// The attention that it needs.
+    pub kind: PlanItemKind,
+    /// The file that it comes from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// The line in that file, from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<u32>,
+    /// The item in words.
+    pub text: String,
+}
+
+/// The kinds of items in a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanItemKind {
+    /// A decision, such as the language or the start command.
+    Conclusion,
+    /// Something that the application probably cannot run without.
+    Warning,
+    /// Something worth knowing. Kinds that a later program adds are read as this one.
+    #[serde(other)]
+    Notice,
+}
+
+impl PlanItem {
+    /// A conclusion from a place, which is `FILE` or `FILE:LINE`.
+    #[must_use]
+    pub fn conclusion(place: &str, text: impl Into<String>) -> Self {
+        let numbered = place.rsplit_once(':');
+        let numbered = numbered.and_then(|(file, line)| Some((file, Some(line.parse().ok()?))));
+        let (file, line) = numbered.unwrap_or((place, None));
+        Self {
+            kind: PlanItemKind::Conclusion,
+            file: Some(file.to_owned()),
+            line,
+            text: text.into(),
+        }
+    }
+
+    /// A notice.
+    #[must_use]
+    pub fn notice(text: impl Into<String>) -> Self {
+        Self {
+            kind: PlanItemKind::Notice,
+            file: None,
+            line: None,
+            text: text.into(),
+        }
+    }
+
+    /// A warning.
+    #[must_use]
+    pub fn warning(text: impl Into<String>) -> Self {
+        Self {
+            kind: PlanItemKind::Warning,
+            ..Self::notice(text)
+        }
+    }
+
+    /// The item as a line of output, which shows its kind.
+    #[must_use]
+    pub fn labeled(&self) -> String {
+        match self.kind {
+            PlanItemKind::Conclusion => format!("  {self}"),
+            PlanItemKind::Warning => format!("warning: {self}"),
+            PlanItemKind::Notice => format!("notice: {self}"),
+        }
+    }
+}
+
+/// The text after its file and line.
+impl fmt::Display for PlanItem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.file, self.line) {
+            (Some(file), Some(line)) => write!(f, "{file}:{line}: {}", self.text),
+            (Some(file), None) => write!(f, "{file}: {}", self.text),
+            (None, _) => f.write_str(&self.text),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The story of a job, and the commands that help after it, as the API shows them.
+
+use common::api::stories::{JobStory, NextStep};
+use common::job::{Job, JobState};
+
+use crate::records::jobs::JobRecord;
+use crate::state::State;
+
+impl State {
+    /// The stored story, with what is only known now: the application's URL, and the effects of an automatic rollback.
+    pub(crate) fn story_of(&self, record: &JobRecord, url: Option<&String>) -> JobStory {
+        let mut story = record.story.as_deref().cloned().unwrap_or_default();
+        if let Some(comparison) = self.automatic_comparison(&record.job) {
+            story.comparison = comparison;
+        }
+        if let Some((steps, url)) = story.first_steps.as_mut().zip(url) {
+            *steps = steps.replace("${URL}", url.trim_end_matches('/'));
+        }
+        story
+    }
+
+    /// The commands that help after a job.
+    pub(crate) fn next_steps(&self, job: &Job) -> Vec<NextStep> {
+        let step = |command, purpose: &str| NextStep {
+            command,
+            purpose: purpose.to_owned(),
+        };
+        let (application, typed) = (
+            self.applications.get(&job.application),
+            self.typed(job.application),
+        );
+        let Some(failure) = &job.failure else {
+            let has_backup = job.state == JobState::Succeeded && job.is_safe_update();
+            let show = || {
+                step(
+                    format!("pm service show {typed}"),
+                    "lists the backup from before the update",
+                )
+            };
+            return Vec::from_iter(has_backup.then(show));
+        };
+        let mut gone = application.iter().flat_map(|application| &application.gone);
+        let with_log = failure
+            .instance
+            .filter(|id| self.instances.contains_key(id) || gone.any(|gone| gone.id == *id));
+        let log = with_log.map(|id| {
+            step(
+                format!("pm logs {typed} --instance {id}"),
+                "shows its whole output",
+            )
+        });
+        let why = step(format!("pm why job:{}", job.id), "explains the failure");
+        log.into_iter().chain([why]).collect()
+    }
+}
