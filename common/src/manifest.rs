@@ -198,6 +198,25 @@ pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> 
     )
 }
 
+/// The `image_template` of each type that has one.
+#[must_use]
+pub fn image_templates(text: &str) -> BTreeMap<InstanceTypeName, String> {
+    let root = parse_foreign(text).ok().map(|(root, _)| root);
+    let types = root
+        .iter()
+        .flat_map(|root| root.get("instances"))
+        .flat_map(tree::Node::items);
+    let templates = types.filter_map(|node| {
+        let template = node
+            .get("runtime")?
+            .get("parameters")?
+            .get("image_template")?
+            .text()?;
+        Some((node.get("name")?.text()?.parse().ok()?, template.to_owned()))
+    });
+    templates.collect()
+}
+
 fn replace_text(text: &str, node: &tree::Node, new: &str) -> Option<String> {
     let [line, column] = [node.position.line, node.position.column]
         .map(|from_one| from_one.saturating_sub(1) as usize);

@@ -14,6 +14,8 @@ pub const LINK_MEDIA: &str = "if [ -d /data/media ] && [ ! -e media ]; then ln -
 
 /// The key of the services, which come last in a concluded manifest.
 pub const SERVICES_KEY: &str = "services";
+/// The key of notices about imported settings in the response to a deployment.
+pub const SETTINGS_KEY: &str = "settings";
 
 /// The variable that marks an application whose needs `pm deploy` works out. Those from before it could do that lack
 /// it, and so are deployed as they always were.

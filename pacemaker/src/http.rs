@@ -61,7 +61,6 @@ mod settings;
 mod ssh_keys;
 mod standby;
 mod statistics;
-mod suggested_services;
 mod table;
 mod tokens;
 mod upgrades;
@@ -221,6 +220,14 @@ impl Api {
         if !matches!(caught_up, Ok(Ok(()))) {
             tracing::debug!("no leader answered in time: deciding a request by the local state");
         }
+    }
+
+    /// The newest report of each node, from the leader.
+    async fn reports(
+        &self,
+    ) -> Result<pacemaker_core::node_reports::NodeReports, crate::raft::ProposeError> {
+        let reports = self.leader.node_reports().await;
+        reports.map_err(|_| crate::raft::ProposeError::NoLeader)
     }
 
     /// Reads and stores the backups of services.

@@ -40,6 +40,7 @@ pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) 
     let request = CopyRequest {
         workspace: arguments.to.clone(),
         with_settings: false,
+        confirms: None,
     };
     let send = async || {
         target

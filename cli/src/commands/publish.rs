@@ -70,11 +70,12 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
             .await?
             .is_some_and(|one| one.current.is_some());
     let send = async || {
-        let comparison = origin
+        let dry_run = origin
             .compare(&PUBLISH, source.id, &request, &action)
             .await?
             .unwrap_or_default();
-        origin.show_comparison(&comparison)?;
+        origin.show_comparison(&dry_run)?;
+        let comparison = dry_run.comparison;
         // Unlike other changes, copying or replacing data stops scripts too.
         if origin.review.asks
             && (has_data

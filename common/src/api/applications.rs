@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::backups::TestRestore;
 use super::data_copies::DataCopy;
 use super::services::{BackupPlan, BackupView, EndedOrder, FailingBackup, OrderView};
+use super::settings::SettingChange;
 use super::upgrades::UpgradeView;
 use super::{Endpoint, FailingCron, Json, NoQuery};
 use crate::application::keep::KeptPath;
@@ -21,8 +22,10 @@ use crate::id::{
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
 use crate::manifest::service::FILESYSTEM;
 use crate::origin::Origin;
+use crate::plan::PlanItem;
 use crate::revision::Revision;
 use crate::rights::UserRole;
+use crate::rules::is_default;
 use crate::settings::VariableName;
 use crate::time::Timestamp;
 
@@ -207,6 +210,29 @@ pub struct DeployRequest {
     /// If true, the data is backed up first, and restored if the release fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
+    /// The facts of the project that are not in its manifest. Pacemakers before protocol version 5 refuse this field.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub project: ProjectFacts,
+    /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirms: Option<Digest>,
+}
+
+/// The fingerprints of the entries of mounted directories, by the directory's path and the entry's name.
+pub type Seeds = BTreeMap<String, BTreeMap<String, u32>>;
+
+/// The facts of a project that are not in its manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ProjectFacts {
+    /// The conclusions, notices and warnings to store with the job.
+    pub plan: Vec<PlanItem>,
+    /// Settings that the release gets, such as the answers to a recipe's questions.
+    pub settings: Vec<SettingChange>,
+    /// The values in `.env` files. Each becomes a setting, unless a command has set or unset that.
+    pub imports: Vec<SettingChange>,
+    /// The directories that fill a volume once. The comparison warns if they change.
+    pub seeds: Seeds,
 }
 
 /// A database that the files of a project name.
@@ -237,6 +263,9 @@ pub struct RebuildRequest {
     pub clean: bool,
     /// If false, start the version next to the current one without promoting it.
     pub promote: bool,
+    /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirms: Option<Digest>,
 }
 
 /// A request to deploy the current version to another workspace.
@@ -248,6 +277,9 @@ pub struct CopyRequest {
     /// True to copy the settings that the application lacks there, including secrets.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_settings: bool,
+    /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirms: Option<Digest>,
 }
 
 /// The job that carries out an accepted request.

@@ -35,6 +35,21 @@ pub const VIEW: Endpoint<(), NoQuery, (), Json<ClusterView>> = Endpoint::get(
 )
 .anywhere();
 
+/// Show the newest protocol version that every pacemaker and every live heart has.
+pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolView>> = Endpoint::get(
+    "/v1/cluster/protocol",
+    "read the cluster's protocol version",
+    "Show the newest protocol version that every pacemaker and every live heart has",
+)
+.anywhere();
+
+/// The protocol version that a whole cluster has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProtocolView {
+    /// The version.
+    pub protocol: ProtocolVersion,
+}
+
 /// Show the state of each pacemaker, and any problems.
 pub const STATUS: Endpoint<(), NoQuery, (), Json<ClusterStatus>> = Endpoint::get(
     "/v1/cluster/status",

@@ -164,6 +164,7 @@ features! {
         ScrubWithServers: "running private images while a preview is scrubbed",
         RevealedVariables: "`pm env get`",
         JobStories: "the plans and comparisons of jobs",
+        Deployments: "deployments with settings, which are stored together",
     ],
 }
 

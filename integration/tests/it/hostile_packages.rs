@@ -109,6 +109,8 @@ impl Fixture {
             unless_unchanged: false,
             backup: false,
             suggested_services: Vec::new(),
+            project: common::api::applications::ProjectFacts::default(),
+            confirms: None,
         };
         let key = format!(
             "{}{}",

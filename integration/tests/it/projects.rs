@@ -225,7 +225,7 @@ services:
     deploy("blog").await?;
 
     assert!(
-        first.contains("added the service `queue`") && !second.contains("added"),
+        first.contains("adding the service `queue`") && !second.contains("adding"),
         "{first}{second}"
     );
     assert!(url.starts_with("redis://") && url.contains('@'), "{url}");

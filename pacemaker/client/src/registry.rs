@@ -75,6 +75,12 @@ pub struct RemoteImage {
 common::debug_fields!(RemoteImage, reference);
 
 impl RemoteImage {
+    /// The registry that is asked for it.
+    #[must_use]
+    pub fn registry(&self) -> &str {
+        self.reference.resolve_registry()
+    }
+
     /// The image with a name, for which one of `registries` may have a login or a mirror.
     ///
     /// # Errors

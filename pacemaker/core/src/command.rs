@@ -29,6 +29,14 @@ macro_rules! commands {
         }
 
         impl Command {
+    /// The release, if the command deploys a source.
+    pub(crate) fn release(&self) -> Option<&Deploy> {
+        if let Self::Deploy(release) | Self::Deployment(Deployment { release, .. }) = self {
+            return Some(release);
+        }
+        None
+    }
+
             /// The rules of the command.
             pub(crate) fn rules(&self) -> &dyn LogCommand {
                 match self {
@@ -77,6 +85,7 @@ commands! {
     crons::reports { ReportCronRuns, AbandonCronRuns }
     definition::define { Define }
     definition::stopping { SetStopped }
+    deployment::command { Deployment }
     health::condition { RecordTrouble }
     health::pages { RecordPages }
     health::watch { FailRelease }

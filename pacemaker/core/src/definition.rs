@@ -47,8 +47,9 @@ pub use self::baseline::{Baseline, Rehearsal};
 pub use self::compile::read_manifest;
 pub use self::define::Operation;
 pub use self::document::Unmentioned;
+pub(crate) use self::write::settings_of;
 use crate::records::definitions::{Code, Definition, Variables};
-use crate::records::settings::Value;
+use crate::records::settings::{Value, setting_key};
 
 impl State {
     /// The definition of an application; a blank one if it does not exist.
@@ -250,13 +251,10 @@ impl Application {
     }
 }
 
-fn variables_of(settings: &Settings<Value>) -> Variables {
-    let all = settings.iter().map(|(of, name, value)| {
-        (
-            of.map_or_else(|| name.to_string(), |of| format!("{of}/{name}")),
-            value.clone(),
-        )
-    });
+pub(crate) fn variables_of(settings: &Settings<Value>) -> Variables {
+    let all = settings
+        .iter()
+        .map(|(of, name, value)| (setting_key(of, name), value.clone()));
     all.collect()
 }
 
@@ -273,6 +271,6 @@ fn is_secret(key: &str, value: &Value) -> bool {
     }
 }
 
-fn invalid(reason: impl std::fmt::Display) -> Rejection {
+pub(crate) fn invalid(reason: impl std::fmt::Display) -> Rejection {
     RejectionCode::Invalid.with(reason.to_string())
 }

@@ -28,6 +28,7 @@ pub mod cluster;
 pub mod command;
 pub mod crons;
 pub mod definition;
+pub mod deployment;
 pub mod health;
 pub mod instances;
 pub mod jobs;

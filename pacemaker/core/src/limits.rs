@@ -97,6 +97,8 @@ pub const PREVIEWS_MAX: usize = 100;
 pub const FETCHES_KEPT: usize = 20;
 /// The longest URL of a repository, and the longest name of a branch.
 pub const REPOSITORY_TEXT_MAX_CHARACTERS: usize = 1_000;
+/// The bytes of names that a release records for its mounted directories: ten directories with fifty entries each.
+pub const SEEDS_MAX_BYTES: usize = 16 << 10;
 /// Idempotency keys that are remembered. Clients repeat requests within minutes.
 pub const ONCE_KEYS_MAX: usize = 10_000;
 /// The longest idempotency key; a UUID has 36 characters.

@@ -9,41 +9,82 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::application::VersionSpec;
-use common::application::image::{ImageSource, RegistryAccess, VOLUMES, VOLUMES_MAX};
+use common::application::image::{ImageSource, RegistryAccess};
 use common::id::WorkspaceStub;
 use futures_util::future::try_join_all;
 use pacemaker_client::registry::{RegistryError, RemoteImage};
+use pacemaker_core::deployment::{
+    ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images,
+};
 
 use crate::auth::sealing::OpenError;
 use crate::context::ClusterContext;
 
 pub(crate) use updates::ImageUpdates;
 
-/// The time limit for all registries together. Clients wait 15 seconds for the response to a deployment.
-const TIMEOUT: Duration = Duration::from_secs(12);
+/// The time limit for each image. It leaves a quarter of [`ANSWER_SECONDS`](common::api::ANSWER_SECONDS) for the rest.
+const TIMEOUT: host::Interval = host::Interval::new("registry", Duration::from_secs(45));
 
 /// Why the images of a version cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ResolveError {
     #[error("could not use the image {0}: {1}")]
     Registry(String, RegistryError),
-    #[error("the registries did not respond within {}s: the pacemakers must be able to reach them", TIMEOUT.as_secs())]
-    Silent,
-    #[error(
-        "an image can have at most {VOLUMES_MAX} volumes, and next to volumes, no service can be named `{VOLUMES}`"
-    )]
-    Volumes,
+    #[error(transparent)]
+    Volumes(#[from] VolumesError),
     #[error(transparent)]
     Sealed(#[from] OpenError),
 }
 
-/// The names of a version's images in registries.
-pub(crate) fn references(spec: &VersionSpec) -> BTreeSet<String> {
-    let names = spec.images().filter_map(|image| match &image.source {
-        ImageSource::Registry { reference, .. } => Some(reference.clone()),
-        ImageSource::Dockerfile { .. } => None,
+/// Asks the registries for images. It leaves out those that turn out to be `pinned` already.
+pub(crate) async fn look_up(
+    context: &ClusterContext,
+    workspace: &WorkspaceStub,
+    lookups: Vec<ImageLookup>,
+    pinned: &BTreeSet<&ImageSource>,
+) -> Result<ResolvedImages, ResolveError> {
+    let registries = registries(context, workspace)?;
+    let answers = lookups.into_iter().map(async |lookup| {
+        match describe(&lookup, &registries, pinned).await {
+            Ok(image) => Ok(image.map(|image| (lookup, image))),
+            Err(error) => Err(ResolveError::Registry(lookup.0, error)),
+        }
     });
-    names.collect()
+    let answers = try_join_all(answers.collect::<Vec<_>>()).await?;
+    Ok(answers.into_iter().flatten().collect())
+}
+
+async fn describe(
+    (name, held): &ImageLookup,
+    registries: &[RegistryAccess],
+    pinned: &BTreeSet<&ImageSource>,
+) -> Result<Option<ResolvedImage>, RegistryError> {
+    let image = RemoteImage::new(name, registries)?;
+    let asking = async {
+        let digest = match held {
+            Some(digest) => digest.clone(),
+            None => image.digest().await?,
+        };
+        let source = ImageSource::Registry {
+            reference: name.clone(),
+            digest: Some(digest.clone()),
+        };
+        if pinned.contains(&source) {
+            return Ok(None);
+        }
+        let config = image.config(&digest).await?;
+        Ok(Some(ResolvedImage { digest, config }))
+    };
+    let limit = TIMEOUT.get();
+    tokio::time::timeout(limit, asking)
+        .await
+        .unwrap_or_else(|_| {
+            let reason = format!("the pacemaker got no response within {}s", limit.as_secs());
+            Err(RegistryError::Unreachable(
+                image.registry().to_owned(),
+                reason,
+            ))
+        })
 }
 
 /// Pins the images with these names to the given digests, or else to those that they have now.
@@ -53,49 +94,14 @@ pub(crate) async fn resolve(
     names: BTreeMap<String, Option<String>>,
     spec: &mut VersionSpec,
 ) -> Result<(), ResolveError> {
-    let registries = registries(context, workspace)?;
-    let known = spec.image_sources();
-    let lookups = names.into_iter().map(async |(name, held)| {
-        let lookup = async {
-            let image = RemoteImage::new(&name, &registries)?;
-            let digest = match held {
-                Some(digest) => digest,
-                None => image.digest().await?,
-            };
-            let source = ImageSource::Registry {
-                reference: name.clone(),
-                digest: Some(digest.clone()),
-            };
-            if known.contains(&source) {
-                return Ok(None);
-            }
-            Ok(Some((source.key(), image.config(&digest).await?, digest)))
-        };
-        let found = lookup.await;
-        found.map_err(|error| ResolveError::Registry(name, error))
-    });
-    let found = tokio::time::timeout(TIMEOUT, try_join_all(lookups.collect::<Vec<_>>())).await;
-    for (key, config, digest) in found
-        .map_err(|_| ResolveError::Silent)??
-        .into_iter()
-        .flatten()
-    {
-        for instance_type in &mut spec.instance_types {
-            if instance_type
-                .runtime
-                .image()
-                .is_some_and(|image| image.source.key() == key)
-            {
-                instance_type.pin(&digest, &config);
-            }
-        }
-    }
-    let fits = spec
-        .images()
-        .all(|image| image.volumes.len() <= VOLUMES_MAX);
-    (fits && spec.store_volumes())
-        .then_some(())
-        .ok_or(ResolveError::Volumes)
+    let images = look_up(
+        context,
+        workspace,
+        names.into_iter().collect(),
+        &spec.image_sources(),
+    )
+    .await?;
+    Ok(pin_images(spec, &images)?)
 }
 
 fn registries(

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::routing::get;
 use common::api::cluster::{
-    DOCUMENT, FORGET_HOSTNAME, PEER, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
+    DOCUMENT, FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME,
+    STATUS, VIEW,
 };
 use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
@@ -24,6 +25,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         raw(&DOCUMENT, get(openapi::document)),
         raw(&PEER, get(peer::connect)),
         typed(&VIEW, view),
+        typed(&PROTOCOL, protocol),
         typed(&STATUS, status),
         typed(&REMOVE_MEMBER, remove_member),
         typed(&SET_HOSTNAME, set_hostname),
@@ -77,6 +79,13 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
             release: api.members.version().to_owned(),
         })
     })
+}
+
+async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
+    api.catch_up().await;
+    let reports = api.reports().await?;
+    let protocol = api.read(|state| state.common_protocol(&reports));
+    Ok(ProtocolView { protocol })
 }
 
 async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {

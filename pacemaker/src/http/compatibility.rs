@@ -1,7 +1,7 @@
 //! Adapts what the API stores and sends to pacemakers, hearts and routers that lack a [`Feature`].
 
 use common::api::RELEASE;
-use common::application::{Limits, ShellScript, VersionSpec};
+use common::application::ShellScript;
 use common::assignment::Assignment;
 use common::protocol::{Feature, ProtocolVersion};
 use common::routing_table::RoutingTable;
@@ -11,32 +11,6 @@ use http::HeaderMap;
 /// The protocol version of the program that sent a request.
 pub(super) fn protocol_of(request: &HeaderMap) -> ProtocolVersion {
     ProtocolVersion::from_header(request.get(RELEASE).and_then(|value| value.to_str().ok()))
-}
-
-/// Removes what some pacemakers do not support yet.
-pub(super) fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
-    spec.skips_comparison &= protocol.supports(Feature::OptionalComparison);
-    if !protocol.supports(Feature::Overlap) {
-        for instance_type in &mut spec.instance_types {
-            instance_type.overlap = None;
-        }
-    }
-    if !protocol.supports(Feature::Leases) {
-        // Before that, every exclusive type has a lease.
-        for instance_type in &mut spec.instance_types {
-            instance_type.leased = false;
-        }
-    }
-    if !protocol.supports(Feature::ReleaseCommands) {
-        // The first release accepted these, but they had no effect.
-        spec.release = None;
-        for instance_type in &mut spec.instance_types {
-            instance_type.limits = Limits {
-                disk: instance_type.limits.disk,
-                ..Limits::default()
-            };
-        }
-    }
 }
 
 /// An old heart ignores `shared_directories` and `keep`, but it runs scripts, and reports their output.

@@ -102,18 +102,14 @@ pub(super) async fn propose(api: &Api, key: Key, mut define: Define) -> ApiResul
     }
     images::pin_definition(api, &mut define).await?;
     if define.wanted.kept_paths() != define.before.kept_paths() {
-        keep::check_hearts(api).await?;
-        keep::check_space(
-            api,
-            api.read(|state| {
-                Some(
-                    state
-                        .deployed_to(&define.workspace, &define.application)?
-                        .id,
-                )
-            }),
-        )
-        .await?;
+        let id = api.read(|state| {
+            Some(
+                state
+                    .deployed_to(&define.workspace, &define.application)?
+                    .id,
+            )
+        });
+        keep::check_new_paths(api, id).await?;
     }
     define.cron_key = Some(cron_key(true)?);
     api.propose(key.once(Command::Define(define))).await

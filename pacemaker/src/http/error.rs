@@ -61,6 +61,11 @@ impl Failure {
         self
     }
 
+    /// True if the state has changed since a command was derived from it.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.problem.code == name_of(RejectionCode::Stale)
+    }
+
     /// Adds a sentence about what to do next.
     pub(crate) fn with_advice(mut self, advice: &str) -> Self {
         self.problem.detail.extend([" ", advice]);

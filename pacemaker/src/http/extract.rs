@@ -176,13 +176,18 @@ impl Key {
         }
     }
 
+    /// The client's key as the state stores it, apart from those of other tokens.
+    pub(crate) fn scoped(&self) -> Option<String> {
+        let key = self.client_key.as_ref()?;
+        Some(match self.token {
+            Some(token) => Digest::of(format!("{token} {key}").as_bytes()).to_string(),
+            None => key.clone(),
+        })
+    }
+
     /// Adds the author and a key, under which the command takes effect only once.
     pub(crate) fn once(self, command: Command) -> Command {
-        let scoped = |key: String| match self.token {
-            Some(token) => Digest::of(format!("{token} {key}").as_bytes()).to_string(),
-            None => key,
-        };
-        let key = self.client_key.map(scoped).or_else(|| {
+        let key = self.scoped().or_else(|| {
             // A command can only carry its author together with a key.
             self.by.as_ref()?;
             random_key()

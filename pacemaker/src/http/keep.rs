@@ -1,4 +1,4 @@
-//! Kept paths: the endpoint of `pm keep`, and the paths that a deployment keeps in addition to its manifest's.
+//! Kept paths: the endpoint of `pm keep`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,15 +6,12 @@ use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
-use common::application::keep::{self, KeepError, KeptPath, SQLITE_EXTENSIONS};
-use common::application::{HOME, ServiceSpec, VersionSpec};
-use common::assignment::DISK_RESERVE_BYTES;
-use common::id::{ApplicationId, NodeId, WorkspaceStub};
+use common::application::keep::{self, KeepError, KeptPath};
+use common::application::{HOME, VersionSpec};
+use common::id::{ApplicationId, NodeId};
 use common::manifest::Notice;
-use common::manifest::service::{self, MYSQL, POSTGRES};
 use common::node::Node;
 use common::protocol::Feature;
-use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::Method;
 use pacemaker_core::State;
@@ -25,7 +22,6 @@ use crate::http::Api;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::raft::ProposeError;
 
 /// Enough for a heart to list some hundred thousand files, and shorter than clients wait.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,8 +54,8 @@ async fn change(
     let paths = paths.map_err(|error| refusal(&error.to_string()))?;
     if !call.body.remove && paths.iter().any(KeptPath::is_in_image) {
         // These would create the volume without what the instances have written.
-        let older = older_hearts(&api, Feature::KeptImagePaths).await?;
-        older.first().map_or(Ok(()), |node| Err(too_old(*node)))?;
+        let reports = api.reports().await?;
+        api.read(|state| state.check_hearts_keep(&reports, Feature::KeptImagePaths, None))?;
     }
     let node = if call.body.remove {
         None
@@ -73,8 +69,7 @@ async fn change(
         node,
     });
     if !call.body.remove {
-        check_hearts(&api).await?;
-        check_space(&api, Some(call.path)).await?;
+        check_new_paths(&api, Some(call.path)).await?;
     }
     let outcome = api.propose(call.key.once(command)).await?;
     let notices = Vec::from_iter(api.read(|state| cost_notice(state, call.path)));
@@ -176,62 +171,13 @@ fn refusal(reason: &str) -> Failure {
     )
 }
 
-/// The live nodes whose hearts lack a feature.
-async fn older_hearts(api: &Api, feature: Feature) -> ApiResult<Vec<NodeId>> {
-    let reports = api.leader.node_reports().await;
-    let reports = reports.map_err(|_| ProposeError::NoLeader)?;
-    let hearts = reports.hearts.iter();
-    let older = hearts.filter(|(_, heart)| !heart.report.protocol.supports(feature));
-    let older = older.map(|(node, _)| *node);
-    Ok(api.read(|state| older.filter(|node| !state.is_silent(*node)).collect()))
-}
-
-pub(super) async fn check_hearts(api: &Api) -> ApiResult<()> {
-    let older = older_hearts(api, Feature::KeptPaths).await?;
-    older.first().map_or(Ok(()), |node| Err(too_old(*node)))
-}
-
-/// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
-pub(super) async fn check_space(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
-    let reports = api.leader.node_reports().await;
-    let reports = reports.map_err(|_| ProposeError::NoLeader)?;
-    let writers = |state: &State| {
-        Some(
-            state
-                .applications()
-                .get(&id?)?
-                .current_version()?
-                .instances
-                .clone(),
-        )
-    };
-    let writers = api.read(writers).unwrap_or_default();
-    for (node, heart) in &reports.hearts {
-        let instances = heart
-            .report
-            .instances
-            .iter()
-            .filter(|one| writers.contains(&one.id));
-        let unkept = instances
-            .flat_map(|one| &one.usage)
-            .flat_map(|usage| &usage.unkept);
-        let needed: u64 = unkept.map(|files| files.bytes).sum();
-        if needed > 0
-            && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES)
-        {
-            return Err(refusal(&format!(
-                "a copy of the {} that its instances have written does not fit on node {node}: free some disk space there",
-                ByteSize(needed)
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn too_old(node: NodeId) -> Failure {
-    refusal(&format!(
-        "node {node} runs an older `pm`, which ignores `keep`: upgrade it first"
-    ))
+/// Refuses to begin keeping paths on a heart that would ignore them, or that has no space for their files.
+pub(super) async fn check_new_paths(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
+    let reports = api.reports().await?;
+    api.read(|state| {
+        state.check_hearts_keep(&reports, Feature::KeptPaths, None)?;
+        Ok(id.map_or(Ok(()), |id| state.check_space_to_keep(&reports, id))?)
+    })
 }
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
@@ -240,128 +186,9 @@ pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> Ap
         let current = state.applications().get(&id)?.current_version()?;
         Some(!current.spec.keep.is_empty())
     });
-    if keeps_paths == Some(true) && older_hearts(api, Feature::KeptPaths).await?.contains(&node) {
-        return Err(too_old(node));
+    if keeps_paths == Some(true) {
+        let reports = api.reports().await?;
+        api.read(|state| state.check_hearts_keep(&reports, Feature::KeptPaths, Some(node)))?;
     }
     Ok(())
-}
-
-/// The paths with data that `pm` found in a project.
-pub(super) struct SuggestedPaths<'a> {
-    pub(super) paths: &'a [KeptPath],
-    /// True if they go with a database: the project's files name one, or another workspace has both.
-    pub(super) has_database: bool,
-}
-
-/// Adds the paths of `pm keep` to a new version, and the `suggested` ones unless the application is better off without
-/// them. Returns notices about the differences from the current version that its manifest does not show.
-pub(super) async fn add_kept_paths(
-    api: &Api,
-    workspace: &WorkspaceStub,
-    spec: &mut VersionSpec,
-    suggested: SuggestedPaths<'_>,
-) -> ApiResult<Vec<Notice>> {
-    let (id, added, current, mut obstacle) = api.read(|state| {
-        let application = state.deployed_to(workspace, &spec.application);
-        let current = application.and_then(Application::current_version);
-        (
-            application.map(|one| one.id),
-            application.map_or_else(Vec::new, |one| one.keep.clone()),
-            current.map_or_else(Vec::new, |one| one.spec.keep.clone()),
-            blocker(state, application, spec),
-        )
-    });
-    // What is kept already stays so: its data would vanish otherwise.
-    let (known, mut new): (Vec<_>, Vec<_>) = suggested
-        .paths
-        .iter()
-        .cloned()
-        .partition(|path| path.is_in(&current));
-    let is_new = api.read(|state| state.deployed(id?)).is_none();
-    if is_new && suggested.has_database && obstacle == Some(HAS_DATABASE) {
-        // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
-        new.retain(|path| {
-            !SQLITE_EXTENSIONS
-                .iter()
-                .any(|ending| path.to_string().ends_with(ending))
-        });
-        obstacle = None;
-    }
-    let result = spec.add_kept_paths(&[added, known].concat());
-    result.map_err(|error| refusal(&error.to_string()))?;
-    if spec.keep.iter().any(|path| !path.is_in(&current)) {
-        check_hearts(api).await?;
-    }
-    new.retain(|path| !path.is_in(&spec.keep));
-    let overlapped = api.read(|state| {
-        let before = state.applications().get(&id?)?.current_or_newest()?;
-        Some(before.spec.overlaps_on_uploads())
-    });
-    if !new.is_empty() && obstacle.is_none() {
-        obstacle = keep_suggested(api, spec, &new).await?;
-    }
-    let is_recognized = is_new && !new.is_empty() && obstacle.is_none();
-    if overlapped == Some(true)
-        || is_recognized && api.read(State::protocol).supports(Feature::Overlap)
-    {
-        spec.allow_overlap_on_uploads();
-    }
-    if spec.keep.iter().any(|path| !path.is_in(&current)) {
-        check_space(api, id).await?;
-    }
-    let decision = (!new.is_empty()).then(|| describe_decision(spec, &new, obstacle));
-    Ok(decision.into_iter().map(notice).collect())
-}
-
-/// Keeps suggested paths, or returns the obstacle.
-async fn keep_suggested(
-    api: &Api,
-    spec: &mut VersionSpec,
-    new: &[KeptPath],
-) -> ApiResult<Option<&'static str>> {
-    if !older_hearts(api, Feature::KeptPaths).await?.is_empty() {
-        return Ok(Some(NOT_UPGRADED));
-    }
-    let result = spec.add_kept_paths(new);
-    result.map_err(|error| refusal(&error.to_string()))?;
-    Ok(None)
-}
-
-fn describe_decision(spec: &VersionSpec, new: &[KeptPath], obstacle: Option<&str>) -> String {
-    let (paths, cost) = (keep::describe(new), spec.cost_notice());
-    if let Some(obstacle) = obstacle {
-        return format!("not keeping {paths}, because {obstacle}; `pm keep` overrides this");
-    }
-    format!("keeping {paths} from now on, so later releases do not replace the files there: {cost}")
-}
-
-const NOT_UPGRADED: &str = "some nodes run an older `pm`";
-const HAS_DATABASE: &str = "the application has a database";
-
-/// Why an application should not begin to keep paths that no user asked for.
-fn blocker(
-    state: &State,
-    application: Option<&Application>,
-    spec: &VersionSpec,
-) -> Option<&'static str> {
-    let is_database = |one: &ServiceSpec| {
-        let id = application.map(|application| application.id);
-        let kind = state.kind_of(id.unwrap_or_default(), one);
-        let plugin = kind.as_ref().unwrap_or(&one.plugin).as_str();
-        let shared = service::server(plugin).map_or(plugin, |server| server.shared);
-        [POSTGRES, MYSQL].contains(&shared)
-    };
-    let has_url = |application: &Application| {
-        let mut names = application.settings().all.keys();
-        names.any(|name| name.as_str() == "DATABASE_URL")
-    };
-    if !state.supports(Feature::KeptPaths) {
-        Some(NOT_UPGRADED)
-    } else if spec.services.iter().any(is_database) || application.is_some_and(has_url) {
-        Some(HAS_DATABASE)
-    } else if application.is_some_and(|one| state.nodes_of_writers(one).len() > 1) {
-        Some("the application runs on several machines")
-    } else {
-        None
-    }
 }

@@ -8,16 +8,18 @@ use common::api::settings::{
     CHANGE, ChangeSettings, LIST, LIST_MANIFEST, REVEAL, RevealRequest, RevealedVariable,
     SettingFilter, SettingView, SettingsChanged,
 };
+use common::application::image::interpolation::names;
 use common::assignment::service_credentials;
 use common::credentials::references;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::manifest::image_templates;
 use common::secret::{Secret, is_secret_name};
 use common::settings::{VALUE_MAX_BYTES, VariableName};
 use common::suggestions::PLAN;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
 use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::settings::Value;
+use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
 use pacemaker_core::releases::SealedVariables;
 
@@ -26,6 +28,7 @@ use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
+use crate::http::extract::Key;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -221,19 +224,27 @@ async fn change(
         api.read(found)
     };
     let before = settings();
-    let command = Command::ChangeSettings(command::ChangeSettings {
+    let command = command::ChangeSettings {
         workspace: request.workspace.clone(),
         application: request.application.clone(),
         changes: changes.into_iter().collect(),
-    });
-    let outcome = api.propose(call.key.once(command)).await?;
+    };
+    let outcome = propose(&api, call.key, command).await?;
     let overrides = api.read(|state| {
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set))
     });
     let unused = api.read(|state| {
         let version = find(state, &request.workspace, &request.application)?.current_or_newest()?;
-        let names = set.iter().filter(|name| version.ignores_setting(name));
+        let has_images = version.spec.images().next().is_some();
+        let templates = has_images
+            .then(|| image_templates(&version.manifest))
+            .into_iter()
+            .flat_map(BTreeMap::into_values);
+        let of_images: Vec<String> = templates.flat_map(|template| names(&template)).collect();
+        let names = set
+            .iter()
+            .filter(|name| version.ignores_setting(name) && !of_images.contains(&name.to_string()));
         Some(names.cloned().collect())
     });
     let (job, is_changed) = match outcome {
@@ -251,6 +262,22 @@ async fn change(
             Vec::new()
         },
     })
+}
+
+/// Proposes a change of settings. If they name another image, the release gets that too.
+async fn propose(api: &Api, key: Key, command: command::ChangeSettings) -> ApiResult<Outcome> {
+    let define = api.read(|state| {
+        state.define_with_images(&command, &|name, Sealed(sealed)| {
+            api.context.sealer.open(name, sealed).ok()
+        })
+    })?;
+    match define {
+        Some(define) => super::definitions::propose(api, key, define).await,
+        None => {
+            api.propose(key.once(Command::ChangeSettings(command)))
+                .await
+        }
+    }
 }
 
 /// Refuses references that would stay literal. Before the first release, the services are not known yet.

@@ -146,6 +146,8 @@ pub(crate) async fn deploy(client: &Client, manifest: &str) -> ApplicationId {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
     let key = Digest::of(manifest.as_bytes()).to_string();
     let started = client.deploy(&request, &key).await.unwrap();

@@ -159,6 +159,8 @@ async fn invalid_manifest_is_rejected_with_its_errors() {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -185,6 +187,8 @@ async fn source_that_was_never_uploaded_is_refused() {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -208,6 +212,8 @@ async fn same_idempotency_key_deploys_once() {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
 
     let once = client.deploy(&request, "the same key").await.unwrap();
@@ -251,6 +257,8 @@ pub(crate) async fn start_deploy(client: &Client, content: &[u8]) -> common::id:
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
     let key = Digest::of(content).to_string();
     client.deploy(&request, &key).await.unwrap().job

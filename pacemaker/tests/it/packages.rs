@@ -299,6 +299,8 @@ async fn user_without_access_to_a_package_must_upload_it_in_full() {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
     for (client, code) in [(&ci, "not_offered"), (&other, "package_not_found")] {
         let refused = client.deploy(&request, "key").await.unwrap_err();

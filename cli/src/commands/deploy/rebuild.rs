@@ -21,6 +21,7 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
         pull: arguments.pull,
         backup: arguments.backup,
         promote: !arguments.no_promote,
+        confirms: None,
     };
     let send = async || {
         connection

@@ -24,6 +24,11 @@ pub(in super::super) static PARAMETERS: Table = Table {
         )
         .unless("build"),
         Key::optional(
+            "image_template",
+            "The image with ${NAME} for settings. A deployment or a change of these settings replaces `image` with it.",
+            Shape::Text(&rule::VARIABLE),
+        ),
+        Key::optional(
             "build",
             "The Dockerfile to build instead.",
             Shape::Map(&BUILD),

@@ -154,10 +154,22 @@ impl LogCommand for Deploy {
             Scope::Application(application) => state.describe_current(application),
             Scope::Cluster | Scope::Workspace(_) => String::new(),
         };
-        Some(AuditMessage::new(scope, format!("deployed{before}")))
+        // The entry gets its beginning, "deployed release 7", once the number is known.
+        Some(AuditMessage::new(scope, before))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        self.apply_with(change, |_, _| Ok(()))
+    }
+}
+
+impl Deploy {
+    /// Deploys, after `complete` has changed the future application and version. A refusal stores neither.
+    pub(crate) fn apply_with(
+        &self,
+        change: &mut Transition<'_>,
+        complete: impl FnOnce(&mut Application, &mut Version) -> Result<(), Rejection>,
+    ) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let workspace = state.find_workspace(&self.workspace)?.id;
         let source = find_package(state, &self.source)?;
@@ -201,6 +213,7 @@ impl LogCommand for Deploy {
             Application::new(&state.counters, workspace, self.spec.application.clone())
         });
         let (mut application, mut version) = self.draft(application, source, built, change);
+        complete(&mut application, &mut version)?;
         application.add_secrets(&mut version, &self.secrets);
         if version.spec != self.spec {
             check_offered(change.state, &version.spec)?;
@@ -219,9 +232,7 @@ impl LogCommand for Deploy {
         let claimed = check_claims(change.state, &application, &version)?;
         Ok(self.begin(change, (application, version), claimed))
     }
-}
 
-impl Deploy {
     /// Adds the version, and begins its job.
     fn begin(
         &self,
@@ -278,6 +289,7 @@ impl Deploy {
         {
             copy.apply_to(&mut settings);
         }
+        let latest = application.current_or_newest();
         let version = Version {
             id: VersionId(change.state.counters.version.saturating_add(1)),
             number: VersionNumber(application.last_version),
@@ -315,6 +327,12 @@ impl Deploy {
                 .secrets_from_workspace(&application, &self.spec),
             untouched: BTreeSet::new(),
             adopted: BTreeMap::new(),
+            imported: latest
+                .map(|version| version.imported.clone())
+                .unwrap_or_default(),
+            seeds: latest
+                .map(|version| version.seeds.clone())
+                .unwrap_or_default(),
             is_untried: change.state.supports(Feature::AutomaticRollbacks),
         };
         (application, version)

@@ -57,7 +57,7 @@ impl State {
             mut change,
             creates,
         } = draft;
-        if let Command::Deploy(deploy) = command
+        if let Some(deploy) = command.release()
             && let Outcome::Job {
                 application,
                 version,
@@ -67,8 +67,7 @@ impl State {
             // A new application has no ID before this.
             change.place = Scope::Application(*application);
             change.application = Some(deploy.spec.application.to_string());
-            let deployed = format!("deployed release {version}");
-            change.text = change.text.replacen("deployed", &deployed, 1);
+            change.text = format!("deployed release {version}{}", change.text);
         }
         if self.supports(Feature::ApplicationAudit)
             && change.application.is_none()

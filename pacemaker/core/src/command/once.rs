@@ -68,6 +68,9 @@ impl Command {
     /// # Errors
     /// If the command cannot be written as JSON.
     pub fn fingerprint(&self) -> Result<Digest, Rejection> {
+        if let Self::Deployment(deployment) = self {
+            return Ok(deployment.request.clone());
+        }
         let mut command = self.clone();
         if let Self::Deploy(deploy) = &mut command {
             deploy.cron_key = None;

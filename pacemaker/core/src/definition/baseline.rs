@@ -49,7 +49,7 @@ impl Baseline {
         let mut subjects = Vec::new();
         if let Command::Once(once) = command {
             return Self::record(known, state, &once.command);
-        } else if let Command::Deploy(deploy) = command {
+        } else if let Some(deploy) = command.release() {
             subjects.push((deploy.workspace.clone(), deploy.spec.application.clone()));
         } else if let Some(message) = command.rules().audit(state) {
             subjects.extend(message.creates.or_else(|| names_of(message.scope)));
@@ -147,6 +147,7 @@ impl Baseline {
             };
             effects.extend(starts.revived_secrets());
             effects.extend(starts.migrated_data());
+            effects.extend(starts.undeployed_files());
             effects.extend(change.written_files(&self.running, reports));
             if switches {
                 effects.extend(change.switch_effects());

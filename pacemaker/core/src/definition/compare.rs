@@ -322,7 +322,7 @@ impl Definition {
     }
 
     /// The names of what a user has changed, for the audit log and the list of releases.
-    pub(super) fn summarize(&self, wanted: &Self) -> String {
+    pub(crate) fn summarize(&self, wanted: &Self) -> String {
         let mut effects = self.differences(wanted);
         effects.retain(|one| ![Part::Process, Part::InheritedVariable].contains(&one.part));
         let labels: Vec<String> = effects

@@ -104,6 +104,26 @@ impl ReleaseChange<'_> {
         effects
     }
 
+    /// The changes in directories of the source that only filled their volume at its first start.
+    pub(super) fn undeployed_files(&self) -> Vec<Effect> {
+        let is_deployment = self.next.is_untried;
+        let changed = self.next.seeds.iter().filter_map(|(directory, entries)| {
+            let before = self.current.seeds.get(directory)?;
+            let names: BTreeSet<&String> = before.keys().chain(entries.keys()).collect();
+            let names = names
+                .into_iter()
+                .filter(|name| before.get(*name) != entries.get(*name));
+            let paths: Vec<String> = names.map(|name| format!("`{directory}/{name}`")).collect();
+            (is_deployment && !paths.is_empty()).then(|| paths.join(", "))
+        });
+        let texts = changed.map(|paths| {
+            format!("the changes to {paths} are not deployed, because the volume has its own files by now: add `:ro` to the mount to deploy them each time")
+        });
+        texts
+            .map(|text| Effect::note(text, Some(Risk::LosesData)))
+            .collect()
+    }
+
     /// The files outside of kept paths that replaced, removed or published instances have written.
     pub(super) fn written_files(&self, running: &Definition, reports: &NodeReports) -> Vec<Effect> {
         let Self {

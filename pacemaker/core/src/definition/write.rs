@@ -24,7 +24,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 /// The settings with these variables.
-pub(super) fn settings_of(variables: &Variables) -> Result<Settings<Value>, Rejection> {
+pub(crate) fn settings_of(variables: &Variables) -> Result<Settings<Value>, Rejection> {
     let mut settings = Settings::default();
     for (key, value) in variables {
         let name: VariableName = variable_name(key).parse().map_err(invalid)?;
@@ -49,7 +49,7 @@ pub(super) fn settings_of(variables: &Variables) -> Result<Settings<Value>, Reje
 
 impl State {
     /// A copy of an application with a definition, which is refused as the commands for its parts would refuse them.
-    pub(super) fn defined(
+    pub(crate) fn defined(
         &self,
         mut application: Application,
         wanted: &Definition,

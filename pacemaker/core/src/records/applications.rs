@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::VersionState;
+use common::api::applications::Seeds;
 use common::api::conditions::ConditionView;
 use common::api::definitions::Stopped;
 use common::application::keep::KeptPath;
@@ -26,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use super::backups::{BackupOrder, LastSet};
 use super::definitions::{Definition, Previews};
 use super::health::{PageCheck, ReleaseWatch};
-use super::settings::Sealed;
+use super::settings::{Imported, Sealed};
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
@@ -331,6 +332,12 @@ pub struct Version {
     /// The instances that it has taken over, each with the version that started it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub adopted: BTreeMap<InstanceId, VersionNumber>,
+    /// The settings that came from the project's files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub imported: Imported,
+    /// The contents of the source's directories that fill a volume once.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub seeds: Seeds,
 }
 
 impl Application {

@@ -1,6 +1,10 @@
 //! The values of settings.
 
-use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES};
+use std::collections::BTreeMap;
+
+use common::digest::Digest;
+use common::id::InstanceTypeName;
+use common::settings::{SETTINGS_MAX, Settings, VALUES_MAX_BYTES, VariableName};
 use serde::{Deserialize, Serialize};
 
 use super::outcome::{Rejection, RejectionCode};
@@ -17,6 +21,25 @@ pub enum Value {
     Plain(String),
     /// Visible only to the application.
     Secret(Sealed),
+}
+
+impl Value {
+    /// The value as it is stored.
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::Plain(text) | Self::Secret(Sealed(text)) => text,
+        }
+    }
+}
+
+/// The digest of the stored value that each setting got from a file, by `NAME` or `TYPE/NAME`. None once a command has
+/// set or unset it.
+pub type Imported = BTreeMap<String, Option<Digest>>;
+
+/// The key of a setting: `NAME` or `TYPE/NAME`.
+#[must_use]
+pub fn setting_key(of: Option<&InstanceTypeName>, name: &VariableName) -> String {
+    of.map_or_else(|| name.to_string(), |of| format!("{of}/{name}"))
 }
 
 /// A registry from which the applications of a workspace pull images.

@@ -15,7 +15,7 @@ use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::records::settings::{Value, check_settings};
+use crate::records::settings::{Value, check_settings, setting_key};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -68,10 +68,19 @@ impl LogCommand for ChangeSettings {
             }
             return Ok(Outcome::Done);
         };
+        let id = application.id;
         if settings == *application.settings() {
+            let latest = application
+                .current_or_newest()
+                .filter(|version| !version.imported.is_empty());
+            if let Some(version) = latest
+                .map(|version| version.number)
+                .and_then(|number| change.version(id, number))
+            {
+                self.take_over(version);
+            }
             return Ok(Outcome::Done);
         }
-        let id = application.id;
         let Some(version) = application.current_version() else {
             // The first version to become current will have them.
             check_idle(application)?;
@@ -81,22 +90,21 @@ impl LogCommand for ChangeSettings {
             } else if let Some(application) = change.application(id) {
                 for version in application.versions.values_mut() {
                     version.settings = settings.clone();
+                    self.take_over(version);
                 }
                 application.settings = settings;
             }
             return Ok(Outcome::Done);
         };
-        self.check_types(version)?;
-        if state.supports(Feature::RequiredSettings) {
-            check_still_set(version, &settings)?;
-        }
-        let version = Version {
+        self.check_release(state, version, &settings)?;
+        let mut version = Version {
             settings,
             is_released: false,
             change: Some(self.describe()),
             retreat: None,
             ..version.clone()
         };
+        self.take_over(&mut version);
         let steps = with_release(&version, &switching_steps());
         change.redeploy(id, &version, JobKind::Promote, &steps)
     }
@@ -118,6 +126,32 @@ fn check_still_set(version: &Version, settings: &Settings<Value>) -> Result<(), 
 }
 
 impl ChangeSettings {
+    /// Refuses new `settings` that do not fit a release.
+    pub(crate) fn check_release(
+        &self,
+        state: &State,
+        version: &Version,
+        settings: &Settings<Value>,
+    ) -> Result<(), Rejection> {
+        self.check_types(version)?;
+        if state.supports(Feature::RequiredSettings) {
+            check_still_set(version, settings)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps later deployments from importing these settings again.
+    fn take_over(&self, version: &mut Version) {
+        for (of, changes) in &self.changes {
+            for name in changes.keys() {
+                version
+                    .imported
+                    .entry(setting_key(of.as_ref(), name))
+                    .and_modify(|digest| *digest = None);
+            }
+        }
+    }
+
     /// Refuses settings that no process would see.
     fn check_types(&self, version: &Version) -> Result<(), Rejection> {
         for (instance_type, changes) in &self.changes {

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::application::image::interpolation::interpolate;
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::credentials::default_variables;
-use common::id::{ApplicationId, WorkspaceStub};
 use common::settings::{Settings, VariableName};
 
 use super::add_to;
+use crate::applications::deploy::Deploy;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::settings::{Sealed, Value};
@@ -76,27 +76,21 @@ pub(super) fn missing_settings(
 }
 
 impl State {
-    /// Refuses a deployment that lacks required settings. It also gets those of `original`, and the `generated` ones.
-    ///
-    /// # Errors
-    /// The names of the settings.
-    pub fn check_required(
+    /// Refuses a deployment that lacks required settings, apart from those that it copies or generates.
+    pub(crate) fn check_required(
         &self,
-        workspace: &WorkspaceStub,
-        spec: &VersionSpec,
-        original: Option<ApplicationId>,
-        generated: &BTreeMap<VariableName, Sealed>,
+        application: &Application,
+        release: &Deploy,
+        mut settings: Settings<Value>,
     ) -> Result<(), Rejection> {
-        let found = self.find_workspace(workspace)?;
-        let application = self.deployed_to(workspace, &spec.application).cloned();
-        let application = application.unwrap_or_else(|| {
-            Application::new(&self.counters, found.id, spec.application.clone())
-        });
-        let mut settings = application.settings().clone();
-        if let Some(copy) = original.and_then(|id| self.settings_to_copy(id, workspace)) {
+        let (workspace, spec, generated) = (&release.workspace, &*release.spec, &release.secrets);
+        if let Some(copy) = release
+            .settings_of
+            .and_then(|id| self.settings_to_copy(id, workspace))
+        {
             copy.apply_to(&mut settings);
         }
-        let shared = self.secrets_from_workspace(&application, spec);
+        let shared = self.secrets_from_workspace(application, spec);
         let is_known = |name: &str| {
             let mut names = shared.keys().chain(generated.keys());
             let mut services = spec.services.iter().chain(&application.attached);
@@ -106,7 +100,7 @@ impl State {
                         || default_variables(service.plugin.as_str()).any(|usual| usual == name)
                 })
         };
-        let spec = self.with_workspace(&application, spec);
+        let spec = self.with_workspace(application, spec);
         let missing = Vec::from_iter(missing_settings(&spec, &settings, &is_known));
         if missing.is_empty() {
             return Ok(());

@@ -5,15 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::InstanceTypeName;
 use common::settings::Settings;
 
-use crate::records::settings::{Sealed, Value};
-
-impl Value {
-    fn text(&self) -> &str {
-        match self {
-            Self::Plain(text) | Self::Secret(Sealed(text)) => text,
-        }
-    }
-}
+use crate::records::settings::Value;
 
 /// Overrides the variables of a manifest with the settings. Secrets stay sealed, and their names are returned.
 pub(crate) fn add_to(

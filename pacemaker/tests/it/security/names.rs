@@ -177,6 +177,8 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
+        project: common::api::applications::ProjectFacts::default(),
+        confirms: None,
     };
     let started = client.deploy(&request, name).await.unwrap();
     wait_for_job(client, started.job).await;

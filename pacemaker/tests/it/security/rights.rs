@@ -177,6 +177,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", "/v1/replicas/logs/search", PACEMAKER),
     ("get", "/v1/replicas/cron-runs/{run}/log", PACEMAKER),
     ("get", cluster::VIEW.path, Anywhere(Viewer)),
+    ("get", cluster::PROTOCOL.path, Anywhere(Viewer)),
     ("get", cluster::STATUS.path, User(Viewer)),
     ("get", common::api::disks::USAGE.path, User(Viewer)),
     ("get", common::api::moves::PLAN.path, User(Viewer)),

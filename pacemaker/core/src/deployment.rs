@@ -1,0 +1,202 @@
+//! A deployment, as one pure function from a request and one view of the state to the commands that store it.
+//!
+//! ```text
+//! request ─► settings ─► images ─► services ─► kept paths ─► Deployment ─► records and a job
+//! ```
+//! To read how it works, read [`State::derive_deployment`], whose steps have a file each, and then `command`. The
+//! caller does the IO: it seals secrets, has the reports of the nodes, and looks up the images that the function asks
+//! for.
+
+pub(crate) mod command;
+mod draft;
+mod images;
+mod kept_paths;
+mod services;
+mod settings;
+
+use std::collections::BTreeMap;
+
+use common::api::applications::{Seeds, SuggestedService};
+use common::api::stories::JobStory;
+use common::digest::Digest;
+use common::id::{ApplicationId, ApplicationName, JobId, WorkspaceStub};
+use common::manifest::{CheckedManifest, Notice};
+use common::secret::Secret;
+use common::settings::VariableName;
+
+use self::draft::Draft;
+pub use self::images::{ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images};
+pub use self::settings::NewSetting;
+use crate::applications::Deployed;
+use crate::command::Command;
+use crate::node_reports::NodeReports;
+use crate::records::outcome::Rejection;
+use crate::records::settings::Sealed;
+use crate::state::State;
+
+/// A request to deploy, with its secrets sealed and its random values chosen.
+#[derive(Debug)]
+pub struct DeploymentRequest {
+    /// A digest of what the caller has sent, by which a repeated request is recognized.
+    pub id: Digest,
+    /// The workspace.
+    pub workspace: WorkspaceStub,
+    /// The code.
+    pub content: Deployed,
+    /// Its manifest, without overrides.
+    pub checked: CheckedManifest,
+    /// The caller's choices.
+    pub options: DeploymentOptions,
+    /// New values for the manifest's secrets.
+    pub secrets: BTreeMap<VariableName, Sealed>,
+    /// As in [`Deploy`](crate::command::Deploy).
+    pub cron_key: Secret,
+}
+
+/// The choices of a request, as in [`DeployRequest`](common::api::DeployRequest).
+#[derive(Debug, Default)]
+pub struct DeploymentOptions {
+    /// The origin of the code.
+    pub source: CodeSource,
+    /// True to make the release current.
+    pub promote: bool,
+    /// True to build without the cache.
+    pub clean: bool,
+    /// True for a safe update.
+    pub backup: bool,
+    /// The databases that the project's files name.
+    pub suggested_services: Vec<SuggestedService>,
+    /// The settings to set.
+    pub settings: Vec<NewSetting>,
+    /// The values in `.env` files.
+    pub imports: Vec<NewSetting>,
+    /// The directories that fill a volume once.
+    pub seeds: Seeds,
+}
+
+/// The origin of the code of a deployment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CodeSource {
+    /// An upload.
+    #[default]
+    Upload,
+    /// An upload that is refused if it is the current code.
+    ChangedUpload,
+    /// The current release.
+    Rebuild,
+    /// The current release with newer images. It is refused if there are none.
+    Pull,
+    /// The current release of an application in another workspace.
+    Promotion(ApplicationId),
+    /// The same with the settings that the target lacks.
+    PromotionWithSettings(ApplicationId),
+}
+
+impl CodeSource {
+    /// The application whose settings the release gets.
+    const fn settings_of(self) -> Option<ApplicationId> {
+        match self {
+            Self::PromotionWithSettings(original) => Some(original),
+            Self::Upload
+            | Self::ChangedUpload
+            | Self::Rebuild
+            | Self::Pull
+            | Self::Promotion(_) => None,
+        }
+    }
+
+    /// True for code that comes with the request.
+    const fn is_upload(self) -> bool {
+        matches!(self, Self::Upload | Self::ChangedUpload)
+    }
+}
+
+/// Opens the sealed value of the variable with a name.
+pub type OpenSecret<'a> = &'a dyn Fn(&str, &Sealed) -> Option<String>;
+
+/// The facts that are not in the state.
+#[derive(Clone, Copy)]
+pub struct Surroundings<'a> {
+    /// The reports of the nodes.
+    pub reports: &'a NodeReports,
+    /// The images that have been looked up.
+    pub images: &'a ResolvedImages,
+    /// Opens the settings that name images.
+    pub open: OpenSecret<'a>,
+}
+
+impl std::fmt::Debug for Surroundings<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Surroundings").finish_non_exhaustive()
+    }
+}
+
+/// A deployment that can be proposed.
+#[derive(Debug)]
+pub struct DerivedDeployment {
+    /// One command; during an upgrade, several of an older protocol version. The last begins the job.
+    pub commands: Vec<Command>,
+    /// The notices about the manifest, and about what was decided.
+    pub notices: Vec<Notice>,
+    /// The decisions as a plan, and the first steps of a recipe.
+    pub story: JobStory,
+}
+
+/// The reasons why a request is not a deployment yet.
+#[derive(Debug, thiserror::Error)]
+pub enum DeploymentError {
+    /// The request is refused.
+    #[error(transparent)]
+    Refused(#[from] Rejection),
+    /// The request is refused, because it would change nothing.
+    #[error("{0}")]
+    Unchanged(String),
+    /// The volumes of the images cannot be stored.
+    #[error(transparent)]
+    Volumes(#[from] VolumesError),
+    /// The caller must look up these images, and ask again.
+    #[error("{} images have not been looked up", .0.len())]
+    ImagesNeeded(Vec<ImageLookup>),
+}
+
+impl State {
+    /// Derives the definition and the release of a deployment.
+    ///
+    /// # Errors
+    /// See [`DeploymentError`]. The commands may still be refused, for example for a limit.
+    pub fn derive_deployment(
+        &self,
+        request: &DeploymentRequest,
+        surroundings: Surroundings<'_>,
+    ) -> Result<DerivedDeployment, DeploymentError> {
+        let mut draft = Draft::new(self, request, surroundings)?;
+        draft.add_settings()?;
+        draft.fill_images()?;
+        draft.check_changed()?;
+        draft.read_manifest()?;
+        draft.pin_images()?;
+        let paths = draft.share_media();
+        draft.add_services();
+        draft.fit_to_cluster();
+        draft.keep_paths(&paths)?;
+        Ok(draft.finish()?)
+    }
+
+    /// Lets a dry run compare with the current release while a job runs. Only for a copy of the state.
+    pub fn set_aside_job(
+        &mut self,
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
+    ) -> Option<JobId> {
+        let id = self.deployed_to(workspace, name)?.id;
+        let application = self.applications.get_mut(&id)?;
+        let job = application.job.take()?;
+        (
+            application.switch,
+            application.update,
+            application.page_check,
+        ) = (None, None, None);
+        self.transfers.remove(&id);
+        Some(job)
+    }
+}

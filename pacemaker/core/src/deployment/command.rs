@@ -1,0 +1,137 @@
+//! The command that stores a deployment: its release together with the new parts of its definition, or nothing.
+
+use common::api::applications::Seeds;
+use common::digest::Digest;
+use common::protocol::{Feature, ProtocolVersion};
+use serde::{Deserialize, Serialize};
+
+use crate::applications::deploy::Deploy;
+use crate::command::Command;
+use crate::definition::define::{Define, Operation};
+use crate::definition::{settings_of, variables_of};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::{Application, Version};
+use crate::records::definitions::Definition;
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::records::settings::Imported;
+use crate::services::attached::AddService;
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Stores a deployment. [`State::derive_deployment`] prepares it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Deployment {
+    /// The fingerprint. A repeated request is derived from another state, so the rest of its command differs.
+    pub request: Digest,
+    /// Fence: the definition that it was derived from.
+    pub before: Box<Definition>,
+    /// The new definition, without code. Only its overrides, variables, services and kept paths differ.
+    pub wanted: Box<Definition>,
+    /// The release.
+    pub release: Deploy,
+    /// The settings of the release that came from files.
+    pub imported: Imported,
+    /// The directories that fill a volume once. None for the source of an earlier release.
+    pub seeds: Option<Seeds>,
+}
+
+impl LogCommand for Deployment {
+    fn needs(&self) -> Option<Feature> {
+        Feature::newest([Some(Feature::Deployments), self.release.needs()])
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let mut message = self.release.audit(state)?;
+        if let Some(wanted) = self.changed_definition() {
+            message.text = format!("{}; {}", message.text, self.before.summarize(&wanted));
+        }
+        Some(message)
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (state, name) = (&*change.state, &self.release.spec.application);
+        let workspace = state.find_workspace(&self.release.workspace)?.id;
+        let application = state.application_by_name(workspace, name).cloned();
+        let application = application
+            .unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+        if state.definition_of(&application) != *self.before {
+            return Err(stale(format!(
+                "`{name}` was changed at the same time: try again"
+            )));
+        }
+        if let Some(wanted) = self.changed_definition() {
+            state.defined(application, &wanted, change.by.as_deref())?;
+        }
+        self.release.apply_with(change, |application, version| {
+            self.complete(application, version)
+        })
+    }
+}
+
+impl Deployment {
+    /// The new definition with the old code; none if that is the old definition.
+    fn changed_definition(&self) -> Option<Definition> {
+        let wanted = Definition {
+            code: self.before.code.clone(),
+            ..(*self.wanted).clone()
+        };
+        (wanted != *self.before).then_some(wanted)
+    }
+
+    fn complete(
+        &self,
+        application: &mut Application,
+        version: &mut Version,
+    ) -> Result<(), Rejection> {
+        // The version already has the settings that a promotion copies.
+        let mut variables = variables_of(&version.settings);
+        variables.extend(self.wanted.variables.clone());
+        version.settings = settings_of(&variables)?;
+        version.overrides.clone_from(&self.wanted.overrides);
+        version.imported.clone_from(&self.imported);
+        if let Some(seeds) = &self.seeds {
+            version.seeds.clone_from(seeds);
+        }
+        application.attached.clone_from(&self.wanted.services);
+        application.keep.clone_from(&self.wanted.keep);
+        if application.current.is_none() {
+            application.settings = settings_of(&self.wanted.variables)?;
+            application.overrides.clone_from(&self.wanted.overrides);
+        }
+        Ok(())
+    }
+
+    /// The commands for a protocol version. Older ones store the definition first, and then the release.
+    pub(super) fn into_commands(self, protocol: ProtocolVersion) -> Vec<Command> {
+        let has_settings = self.wanted.variables != self.before.variables;
+        // The refusal of this command names the pacemakers that must be upgraded.
+        if protocol.supports(Feature::Deployments) || has_settings {
+            return vec![Command::Deployment(self)];
+        }
+        let (workspace, application) = (&self.release.workspace, &self.release.spec.application);
+        let mut commands = Vec::new();
+        if protocol.supports(Feature::Definitions) {
+            commands.extend(self.changed_definition().map(|wanted| {
+                Command::Define(Define {
+                    workspace: workspace.clone(),
+                    application: application.clone(),
+                    before: self.before.clone(),
+                    wanted: Box::new(wanted),
+                    operation: Operation::Prepare,
+                    cron_key: None,
+                })
+            }));
+        } else {
+            let services = self.wanted.services.iter().skip(self.before.services.len());
+            commands.extend(services.map(|service| {
+                Command::AddService(AddService {
+                    workspace: workspace.clone(),
+                    application: application.clone(),
+                    service: service.clone(),
+                })
+            }));
+        }
+        commands.push(Command::Deploy(self.release));
+        commands
+    }
+}

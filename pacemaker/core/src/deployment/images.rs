@@ -1,0 +1,276 @@
+//! The images of a deployment: fills their names from the settings, and pins them to digests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::application::image::interpolation::{interpolate, names};
+use common::application::image::{
+    Capability, ImageConfig, NOTICE_KEY, VOLUMES, VOLUMES_MAX, is_reference,
+};
+use common::application::{InstanceTypeSpec, VersionSpec};
+use common::id::InstanceTypeName;
+use common::manifest::{image_templates, with_image};
+
+use super::draft::Draft;
+use super::{CodeSource, DeploymentError, OpenSecret};
+use crate::definition::define::{Define, Operation};
+use crate::definition::{invalid, variables_of};
+use crate::records::applications::Application;
+use crate::records::definitions::Variables;
+use crate::records::outcome::Rejection;
+use crate::records::settings::Value;
+use crate::releases::change::ChangeSettings;
+use crate::state::State;
+
+/// The name of an image, and its digest if the tag is not to be resolved again.
+pub type ImageLookup = (String, Option<String>);
+
+/// The answers of registries.
+pub type ResolvedImages = BTreeMap<ImageLookup, ResolvedImage>;
+
+/// An image as its registry describes it.
+#[derive(Clone, Debug)]
+pub struct ResolvedImage {
+    /// Its digest.
+    pub digest: String,
+    /// Its configuration.
+    pub config: ImageConfig,
+}
+
+/// The volumes of a release cannot be stored.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "an image can have at most {VOLUMES_MAX} volumes, and next to volumes, no service can be named `{VOLUMES}`"
+)]
+pub struct VolumesError;
+
+/// Pins the types that run these images, and adds the service for their volumes.
+///
+/// # Errors
+/// If the volumes do not fit.
+pub fn pin_images<'a>(
+    spec: &mut VersionSpec,
+    images: impl IntoIterator<Item = (&'a ImageLookup, &'a ResolvedImage)>,
+) -> Result<(), VolumesError> {
+    for ((name, _), image) in images {
+        let types = spec.instance_types.iter_mut();
+        for instance_type in types.filter(|own| own.image_reference() == Some(name)) {
+            instance_type.pin(&image.digest, &image.config);
+        }
+    }
+    let fits = spec
+        .images()
+        .all(|image| image.volumes.len() <= VOLUMES_MAX);
+    (fits && spec.store_volumes())
+        .then_some(())
+        .ok_or(VolumesError)
+}
+
+impl Draft<'_> {
+    /// Writes the images that the settings name into an uploaded manifest.
+    pub(super) fn fill_images(&mut self) -> Result<(), Rejection> {
+        if !self.request.options.source.is_upload() || self.spec.images().next().is_none() {
+            return Ok(());
+        }
+        let settings = ImageSettings::of(self.state, &self.application, &self.wanted.variables);
+        for (of, template) in image_templates(&self.manifest) {
+            let image = settings.fill(&of, &template, self.surroundings.open)?;
+            let filled = with_image(&self.manifest, &of, &image);
+            self.manifest = filled
+                .ok_or_else(|| invalid(format!("`{of}` has `image_template` without `image`")))?;
+        }
+        Ok(())
+    }
+
+    /// Pins the images: like those of the release that is deployed again, or else to their digests in the registries.
+    pub(super) fn pin_images(&mut self) -> Result<(), DeploymentError> {
+        let pinned = &self.request.content.pinned;
+        let is_pull = self.request.options.source == CodeSource::Pull;
+        let mut lookups = BTreeSet::new();
+        if is_pull || pinned.is_empty() {
+            lookups = self.lookups(is_pull);
+        } else {
+            for spec in &mut self.spec.instance_types {
+                if let Some(known) = pinned.iter().find(|known| known.name == spec.name) {
+                    spec.pin_like(known);
+                }
+            }
+        }
+        let known = self.surroundings.images;
+        let missing: Vec<_> = lookups
+            .iter()
+            .filter(|lookup| !known.contains_key(*lookup))
+            .cloned()
+            .collect();
+        if !missing.is_empty() {
+            return Err(DeploymentError::ImagesNeeded(missing));
+        }
+        if self.spec.images().next().is_some() {
+            pin_images(
+                &mut self.spec,
+                known.iter().filter(|(lookup, _)| lookups.contains(*lookup)),
+            )?;
+        }
+        let before: BTreeSet<_> = pinned
+            .iter()
+            .filter_map(|spec| Some(&spec.runtime.image()?.source))
+            .collect();
+        if is_pull
+            && before == self.spec.image_sources()
+            && !before.iter().any(|source| source.is_built())
+        {
+            let reason = "The current release has no image of which there is a newer one.";
+            return Err(DeploymentError::Unchanged(reason.to_owned()));
+        }
+        for message in self.describe_images() {
+            self.notice(NOTICE_KEY, message);
+        }
+        Ok(())
+    }
+
+    /// The images in registries. As in Compose, a tag keeps its image until the user pulls.
+    fn lookups(&self, is_pull: bool) -> BTreeSet<ImageLookup> {
+        let current = self.application.current_version();
+        let images = current.iter().flat_map(|version| version.spec.images());
+        let held = images.filter(|image| !is_pull && image.interpolates && !image.is_updated);
+        let held: BTreeMap<_, _> = held
+            .filter_map(|image| image.source.in_registry())
+            .collect();
+        let names = self
+            .spec
+            .instance_types
+            .iter()
+            .filter_map(InstanceTypeSpec::image_reference);
+        names
+            .map(|name| {
+                (
+                    name.to_owned(),
+                    held.get(name).copied().flatten().map(str::to_owned),
+                )
+            })
+            .collect()
+    }
+
+    fn describe_images(&self) -> Vec<String> {
+        let (spec, mut messages) = (&self.spec, Vec::new());
+        for instance_type in &spec.instance_types {
+            let Some(image) = instance_type.runtime.image() else {
+                continue;
+            };
+            let paths: Vec<&str> = image
+                .volumes
+                .iter()
+                .map(|volume| volume.path.as_str())
+                .collect();
+            let port = instance_type
+                .sandbox
+                .port
+                .map(|port| format!(" on port {port}"));
+            let kept = (!paths.is_empty()).then(|| format!(", and keeps {}", paths.join(", ")));
+            let details: String = port.into_iter().chain(kept).collect();
+            messages.push(format!(
+                "`{}` runs {}{details}",
+                instance_type.name, image.source
+            ));
+        }
+        if spec.images().any(|image| !image.volumes.is_empty()) {
+            messages.push(format!(
+                "volumes are in the service `{VOLUMES}`: {}",
+                spec.cost_notice()
+            ));
+        }
+        let wants_network = spec
+            .instance_types
+            .iter()
+            .any(InstanceTypeSpec::wants_network);
+        if wants_network && !self.state.has_capability(Capability::Network) {
+            messages.push(format!(
+                "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name. For their own network, a node needs {}",
+                Capability::Network.needs()
+            ));
+        }
+        messages
+    }
+}
+
+/// The variables that the name of an image can refer to: the settings for all types, and those of the workspace.
+struct ImageSettings(Variables);
+
+impl ImageSettings {
+    fn of(state: &State, application: &Application, settings: &Variables) -> Self {
+        let shared = state
+            .home_workspace(application)
+            .into_iter()
+            .flat_map(|workspace| &workspace.variables);
+        let shared = shared.map(|(name, text)| (name.to_string(), Value::Plain(text.clone())));
+        Self(shared.chain(settings.clone()).collect())
+    }
+
+    fn fill(
+        &self,
+        of: &InstanceTypeName,
+        template: &str,
+        open: OpenSecret<'_>,
+    ) -> Result<String, Rejection> {
+        let filled = interpolate(template, &|name| match self.0.get(name)? {
+            Value::Plain(text) => Some(text.clone()),
+            Value::Secret(sealed) => open(name, sealed),
+        });
+        if filled.required.is_empty() && is_reference(&filled.text) {
+            return Ok(filled.text);
+        }
+        // The result could show a secret.
+        Err(invalid(format!(
+            "with these settings, `{template:.200}` is not the name of an image for `{of}`: check {}",
+            names(template).join(", ")
+        )))
+    }
+}
+
+impl State {
+    /// The command for a change of settings that also changes an image. None if it changes no image.
+    ///
+    /// # Errors
+    /// If the settings do not give the name of an image, or do not fit the release.
+    pub fn define_with_images(
+        &self,
+        change: &ChangeSettings,
+        open: OpenSecret<'_>,
+    ) -> Result<Option<Define>, Rejection> {
+        let application = self.deployed_to(&change.workspace, &change.application);
+        let current = application.and_then(Application::current_version);
+        let Some((application, current)) =
+            application.zip(current.filter(|version| version.spec.images().next().is_some()))
+        else {
+            return Ok(None);
+        };
+        let before = self.definition_of(application);
+        let (mut wanted, mut settings) = (before.clone(), current.settings.clone());
+        change.apply_to(&mut settings);
+        wanted.variables = variables_of(&settings);
+        let values = ImageSettings::of(self, application, &wanted.variables);
+        let mut templates = image_templates(&current.manifest);
+        let is_changed = |name: &String| before.variables.get(name) != wanted.variables.get(name);
+        templates.retain(|_, template| names(template).iter().any(is_changed));
+        for (of, template) in templates {
+            let image = values.fill(&of, &template, open)?;
+            if current
+                .instance_type(&of)
+                .and_then(InstanceTypeSpec::image_reference)
+                != Some(&image)
+            {
+                wanted.set_image(&of, &image)?;
+            }
+        }
+        if wanted.code == before.code {
+            return Ok(None);
+        }
+        change.check_release(self, current, &settings)?;
+        self.define(
+            &change.workspace,
+            &application.name,
+            wanted,
+            Operation::Edit,
+        )
+        .map(Some)
+    }
+}

@@ -1,0 +1,215 @@
+//! The paths that a deployment keeps in addition to its manifest's, and the checks before any path is kept.
+
+use common::application::ServiceSpec;
+use common::application::keep::{self, KeptPath, SQLITE_EXTENSIONS};
+use common::assignment::DISK_RESERVE_BYTES;
+use common::id::{ApplicationId, NodeId};
+use common::manifest::service::{self, MYSQL, POSTGRES};
+use common::protocol::{Feature, ProtocolVersion};
+use common::size::ByteSize;
+use common::suggestions::PLAN;
+
+use super::draft::Draft;
+use crate::definition::invalid;
+use crate::node_reports::NodeReports;
+use crate::records::outcome::Rejection;
+use crate::state::State;
+
+/// The reasons not to keep paths that no user has asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    NotUpgraded,
+    Database,
+    SeveralMachines,
+}
+
+impl Obstacle {
+    const fn describe(self) -> &'static str {
+        match self {
+            Self::NotUpgraded => "some nodes run an older `pm`",
+            Self::Database => "the application has a database",
+            Self::SeveralMachines => "the application runs on several machines",
+        }
+    }
+}
+
+fn refusal(reason: impl std::fmt::Display) -> Rejection {
+    invalid(format!("The path cannot be kept: {reason}."))
+}
+
+impl Draft<'_> {
+    /// Keeps the paths of `pm keep`, and the `suggested` ones unless the application is better off without them.
+    pub(super) fn keep_paths(&mut self, suggested: &[KeptPath]) -> Result<(), Rejection> {
+        let (state, reports) = (self.state, self.surroundings.reports);
+        let current = self.before.kept_paths().to_vec();
+        // Kept paths stay so, because their data would vanish otherwise. The files of a published application follow it.
+        let is_published = self.request.options.source.settings_of().is_some();
+        let (known, mut new): (Vec<_>, Vec<_>) = suggested
+            .iter()
+            .cloned()
+            .partition(|path| is_published || path.is_in(&current));
+        let (is_first, mut obstacle) = (self.application.current.is_none(), self.obstacle());
+        if is_first && self.has_suggested_database() && obstacle == Some(Obstacle::Database) {
+            // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
+            new.retain(|path| {
+                !SQLITE_EXTENSIONS
+                    .iter()
+                    .any(|ending| path.to_string().ends_with(ending))
+            });
+            obstacle = None;
+        }
+        self.spec
+            .add_kept_paths(&[self.wanted.keep.clone(), known].concat())
+            .map_err(refusal)?;
+        if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
+            state.check_hearts_keep(reports, Feature::KeptPaths, None)?;
+        }
+        new.retain(|path| !path.is_in(&self.spec.keep));
+        if !state.common_protocol(reports).supports(Feature::KeptPaths) {
+            obstacle = obstacle.or(Some(Obstacle::NotUpgraded));
+        }
+        let keeps_new = !new.is_empty() && obstacle.is_none();
+        if keeps_new {
+            self.spec.add_kept_paths(&new).map_err(refusal)?;
+        }
+        let latest = self.application.current_or_newest();
+        if latest.is_some_and(|version| version.spec.overlaps_on_uploads())
+            || is_first && keeps_new && state.supports(Feature::Overlap)
+        {
+            self.spec.allow_overlap_on_uploads();
+        }
+        if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
+            state.check_space_to_keep(reports, self.application.id)?;
+        }
+        if !new.is_empty() {
+            self.notice(keep::KEY, self.describe_decision(&new, obstacle));
+        }
+        Ok(())
+    }
+
+    /// True if the project's files name a database, or another workspace has both it and the paths.
+    fn has_suggested_database(&self) -> bool {
+        // A plan suggests no database that a failed deployment has added.
+        let is_planned = self
+            .spec
+            .instance_types
+            .iter()
+            .any(|spec| spec.env.contains_key(PLAN));
+        is_planned
+            || !self.request.options.suggested_services.is_empty()
+            || self.request.content.package.is_some()
+    }
+
+    fn obstacle(&self) -> Option<Obstacle> {
+        let is_database = |own: &ServiceSpec| {
+            let kind = self.state.kind_of(self.application.id, own);
+            let plugin = kind.as_ref().unwrap_or(&own.plugin).as_str();
+            [POSTGRES, MYSQL]
+                .contains(&service::server(plugin).map_or(plugin, |server| server.shared))
+        };
+        if !self.state.supports(Feature::KeptPaths) {
+            Some(Obstacle::NotUpgraded)
+        } else if self.spec.services.iter().any(is_database)
+            || self.wanted.variables.contains_key("DATABASE_URL")
+        {
+            Some(Obstacle::Database)
+        } else {
+            (self.state.nodes_of_writers(&self.application).len() > 1)
+                .then_some(Obstacle::SeveralMachines)
+        }
+    }
+
+    fn describe_decision(&self, new: &[KeptPath], obstacle: Option<Obstacle>) -> String {
+        let (paths, cost) = (keep::describe(new), self.spec.cost_notice());
+        if let Some(obstacle) = obstacle {
+            return format!(
+                "not keeping {paths}, because {}; `pm keep` overrides this",
+                obstacle.describe()
+            );
+        }
+        format!(
+            "keeping {paths} from now on, so later releases do not replace the files there: {cost}"
+        )
+    }
+}
+
+impl State {
+    fn live_hearts<'a>(
+        &'a self,
+        reports: &'a NodeReports,
+    ) -> impl Iterator<Item = (NodeId, ProtocolVersion)> + 'a {
+        let hearts = reports
+            .hearts
+            .iter()
+            .map(|(node, heart)| (*node, heart.report.protocol));
+        hearts.filter(|(node, _)| !self.is_silent(*node))
+    }
+
+    /// The newest protocol version that every pacemaker and every live heart has.
+    #[must_use]
+    pub fn common_protocol(&self, reports: &NodeReports) -> ProtocolVersion {
+        self.live_hearts(reports)
+            .map(|(_, protocol)| protocol)
+            .fold(self.protocol, Ord::min)
+    }
+
+    /// Refuses to keep paths while a live heart lacks a feature. With `only`, no other node counts.
+    ///
+    /// # Errors
+    /// Names the node.
+    pub fn check_hearts_keep(
+        &self,
+        reports: &NodeReports,
+        feature: Feature,
+        only: Option<NodeId>,
+    ) -> Result<(), Rejection> {
+        let mut hearts = self
+            .live_hearts(reports)
+            .filter(|(node, _)| only.is_none_or(|only| only == *node));
+        hearts
+            .find(|(_, protocol)| !protocol.supports(feature))
+            .map_or(Ok(()), |(node, _)| {
+                Err(refusal(format!(
+                    "node {node} runs an older `pm`, which ignores `keep`: upgrade it first"
+                )))
+            })
+    }
+
+    /// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
+    ///
+    /// # Errors
+    /// Names the node.
+    pub fn check_space_to_keep(
+        &self,
+        reports: &NodeReports,
+        id: ApplicationId,
+    ) -> Result<(), Rejection> {
+        let Some(current) = self
+            .applications
+            .get(&id)
+            .and_then(|application| application.current_version())
+        else {
+            return Ok(());
+        };
+        for (node, heart) in &reports.hearts {
+            let writers = heart
+                .report
+                .instances
+                .iter()
+                .filter(|instance| current.instances.contains(&instance.id));
+            let unkept = writers
+                .flat_map(|instance| &instance.usage)
+                .flat_map(|usage| &usage.unkept);
+            let needed = unkept.map(|files| files.bytes).fold(0, u64::saturating_add);
+            if needed > 0
+                && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES)
+            {
+                return Err(refusal(format!(
+                    "a copy of the {} that its instances have written does not fit on node {node}: free some disk space there",
+                    ByteSize(needed)
+                )));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! The settings that come with a deployment: those that it sets, and those that follow the project's `.env` files.
+
+use common::digest::Digest;
+use common::id::InstanceTypeName;
+use common::settings::{SETTINGS_MAX, VariableName};
+use common::suggestions::SETTINGS_KEY;
+
+use super::draft::Draft;
+use crate::definition::settings_of;
+use crate::records::outcome::Rejection;
+use crate::records::settings::{Sealed, Value, setting_key};
+
+/// A value that comes with a deployment.
+#[derive(Clone, Debug)]
+pub struct NewSetting {
+    /// The type that it is limited to.
+    pub instance_type: Option<InstanceTypeName>,
+    /// The variable.
+    pub name: VariableName,
+    /// The value as a secret.
+    pub sealed: Sealed,
+    /// The value, unless it is a secret.
+    pub plain: Option<String>,
+}
+
+impl NewSetting {
+    fn key(&self) -> String {
+        setting_key(self.instance_type.as_ref(), &self.name)
+    }
+
+    /// The value to store. The next value of a secret is a secret too.
+    fn value_after(&self, current: Option<&Value>) -> Value {
+        match (&self.plain, current) {
+            (Some(text), None | Some(Value::Plain(_))) => Value::Plain(text.clone()),
+            (None, _) | (_, Some(Value::Secret(_))) => Value::Secret(self.sealed.clone()),
+        }
+    }
+}
+
+fn digest_of(value: &Value) -> Digest {
+    Digest::of(value.text().as_bytes())
+}
+
+impl Draft<'_> {
+    /// Sets the request's settings, and imports each value of a file unless a command has decided that setting.
+    pub(super) fn add_settings(&mut self) -> Result<(), Rejection> {
+        let options = &self.request.options;
+        for setting in &options.settings {
+            let value = setting.value_after(self.wanted.variables.get(&setting.key()));
+            self.wanted.variables.insert(setting.key(), value);
+        }
+        let mut ignored = Vec::new();
+        for import in &options.imports {
+            let key = import.key();
+            let current = self.wanted.variables.get(&key);
+            let value = import.value_after(current);
+            if self.follows_file(import, &value) {
+                self.imported.insert(key.clone(), Some(digest_of(&value)));
+                self.wanted.variables.insert(key, value);
+            } else if current != Some(&value) {
+                ignored.push(key);
+            }
+        }
+        if self.imported.len() > SETTINGS_MAX {
+            // Only the names that files no longer have can add up.
+            let keys: Vec<String> = options
+                .imports
+                .iter()
+                .map(NewSetting::key)
+                .take(SETTINGS_MAX)
+                .collect();
+            self.imported.retain(|key, _| keys.contains(key));
+        }
+        if !ignored.is_empty() {
+            let (keys, typed) = (ignored.join(" "), self.typed());
+            let text = format!(
+                "`.env` differs from settings that commands have decided, which stay as they are: {keys}; `pm env set {typed} NAME` changes one"
+            );
+            self.notice(SETTINGS_KEY, text);
+        }
+        settings_of(&self.wanted.variables).map(drop)
+    }
+
+    /// True if a setting is new, or still has the value that it got from a file.
+    fn follows_file(&self, import: &NewSetting, value: &Value) -> bool {
+        let current = self.wanted.variables.get(&import.key());
+        match (self.imported.get(&import.key()), current) {
+            (Some(imported), Some(current)) => *imported == Some(digest_of(current)),
+            (Some(_), None) => false,
+            // An older `pm` may have imported it, without a record.
+            (None, Some(current)) => current == value,
+            (None, None) => !self.would_hide_command(import),
+        }
+    }
+
+    /// True if a value for one type would override one that a command has set for all, and that this type gets.
+    fn would_hide_command(&self, import: &NewSetting) -> bool {
+        let name = import.name.as_str();
+        let is_from_command = self
+            .wanted
+            .variables
+            .get(name)
+            .is_some_and(|value| self.imported.get(name) != Some(&Some(digest_of(value))));
+        let mut types = self.spec.instance_types.iter();
+        let spec = types.find(|spec| Some(&spec.name) == import.instance_type.as_ref());
+        let image = spec.and_then(|spec| Some((spec, spec.runtime.image()?)));
+        is_from_command
+            && image.is_none_or(|(spec, image)| {
+                !image.container.is_isolated() || image.referenced_names(&spec.env).contains(name)
+            })
+    }
+}

@@ -1,0 +1,189 @@
+//! Turns what a caller has sent into the request that the core takes: checks sizes, reads the manifest, seals the
+//! settings, and chooses the random values.
+
+use std::collections::BTreeMap;
+
+use common::api::DeployRequest;
+use common::api::applications::SuggestedService;
+use common::api::settings::SettingChange;
+use common::digest::Digest;
+use common::id::WorkspaceStub;
+use common::manifest::{CheckedManifest, MANIFEST_MAX_BYTES};
+use common::plan::PlanItem;
+use common::protocol::Feature;
+use common::secret::{MASK, texts_to_mask};
+use common::settings::SETTINGS_MAX;
+use common::suggestions::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
+use http::StatusCode;
+use pacemaker_core::State;
+use pacemaker_core::command::Deployed;
+use pacemaker_core::deployment::{CodeSource, DeploymentOptions, DeploymentRequest, NewSetting};
+use serde::Serialize;
+
+use super::cron_key;
+use crate::http::Api;
+use crate::http::definitions::{invalid, seal};
+use crate::http::error::{ApiResult, Failure};
+
+/// The most items of a plan that are read: many times what the story of a job can hold.
+const PLAN_ITEMS_MAX: usize = 1000;
+
+/// A deployment as any of the three endpoints receives it.
+pub(super) struct Submission {
+    pub(super) id: Digest,
+    pub(super) workspace: WorkspaceStub,
+    pub(super) content: Deployed,
+    pub(super) options: DeploymentOptions,
+    pub(super) plan: Vec<PlanItem>,
+    pub(super) confirms: Option<Digest>,
+}
+
+/// The digest by which a repeated request is recognized.
+pub(super) fn id_of(request: &impl Serialize) -> ApiResult<Digest> {
+    let bytes = serde_json::to_vec(request)
+        .map_err(|error| Failure::internal("reading a request", &error))?;
+    Ok(Digest::of(&bytes))
+}
+
+impl Submission {
+    pub(super) fn of_upload(api: &Api, mut body: DeployRequest) -> ApiResult<Self> {
+        check_services(&body.suggested_services)?;
+        // The ID is stored, so no secret may be guessed from it.
+        let project = std::mem::take(&mut body.project);
+        let (settings, imports) = (
+            sealed(api, &project.settings)?,
+            sealed(api, &project.imports)?,
+        );
+        let values: Vec<_> = settings
+            .iter()
+            .chain(&imports)
+            .map(|setting| &setting.sealed)
+            .collect();
+        Ok(Self {
+            id: id_of(&(&body, values))?,
+            workspace: body.workspace,
+            content: Deployed {
+                manifest: body.manifest,
+                source: body.source,
+                package: None,
+                revision: body.revision,
+                origin: body.origin,
+                suggested_keep: body.suggested_keep,
+                has_fetched_languages: false,
+                pinned: Vec::new(),
+            },
+            options: DeploymentOptions {
+                source: if body.unless_unchanged {
+                    CodeSource::ChangedUpload
+                } else {
+                    CodeSource::Upload
+                },
+                promote: body.promote,
+                clean: body.clean,
+                backup: body.backup,
+                suggested_services: body.suggested_services,
+                settings,
+                imports,
+                seeds: project.seeds,
+            },
+            plan: masked(
+                project.plan,
+                project.settings.iter().chain(&project.imports),
+            ),
+            confirms: body.confirms,
+        })
+    }
+
+    pub(super) async fn complete(self, api: &Api) -> ApiResult<DeploymentRequest> {
+        let checked = read_manifest(&self.content.manifest).await?;
+        let mut secrets = BTreeMap::new();
+        for (name, format) in &checked.secrets {
+            let value = format.generate(host::random_below).ok_or_else(|| {
+                let reason = std::io::Error::other("could not generate random bytes");
+                Failure::internal("generating a secret", &reason)
+            })?;
+            let sealed = api.context.sealer.seal(name, &value);
+            secrets.extend(name.parse().ok().map(|name| (name, sealed)));
+        }
+        Ok(DeploymentRequest {
+            id: self.id,
+            workspace: self.workspace,
+            content: self.content,
+            checked,
+            options: self.options,
+            secrets,
+            cron_key: cron_key(api.read(State::protocol).supports(Feature::Sandboxes))?,
+        })
+    }
+}
+
+async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
+    if text.len() > MANIFEST_MAX_BYTES {
+        return Err(Failure::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "manifest_too_large",
+            "The manifest is too large.",
+            format!("The manifest is too large: at most {MANIFEST_MAX_BYTES} bytes are allowed."),
+        ));
+    }
+    let text = text.to_owned();
+    // A hostile manifest can take long to refuse, and must not delay other requests.
+    crate::consensus::thread::spawn_blocking(move || common::manifest::parse(&text))
+        .await
+        .map_err(|error| Failure::internal("reading the manifest", &error))?
+        .map_err(Failure::manifest)
+}
+
+fn check_services(suggested: &[SuggestedService]) -> ApiResult<()> {
+    let variables = suggested.iter().flat_map(|service| &service.env);
+    let bytes: usize = variables
+        .map(|(name, template)| name.as_str().len() + template.len())
+        .sum();
+    if suggested.len() > SERVICES_MAX || bytes > SERVICE_VARIABLES_MAX_BYTES {
+        let reason = format!(
+            "At most {SERVICES_MAX} services can be suggested, with {SERVICE_VARIABLES_MAX_BYTES} bytes of variables."
+        );
+        return Err(Failure::bad_request("limit_exceeded", reason));
+    }
+    Ok(())
+}
+
+fn sealed(api: &Api, changes: &[SettingChange]) -> ApiResult<Vec<NewSetting>> {
+    if changes.len() > SETTINGS_MAX {
+        let reason = format!("An application can have at most {SETTINGS_MAX} settings.");
+        return Err(Failure::bad_request("limit_exceeded", reason));
+    }
+    let settings = changes.iter().map(|change| {
+        let value = change.value.as_ref();
+        let value = value
+            .ok_or_else(|| invalid(format!("A deployment cannot unset `{}`.", change.name)))?;
+        Ok(NewSetting {
+            instance_type: change.instance_type.clone(),
+            name: change.name.clone(),
+            sealed: seal(api, &change.name, value)?,
+            plain: (!change.is_secret).then(|| value.reveal().to_owned()),
+        })
+    });
+    settings.collect()
+}
+
+/// The plan without the secrets that come with it, which a command in the project's files may contain too.
+fn masked<'a>(
+    mut plan: Vec<PlanItem>,
+    settings: impl Iterator<Item = &'a SettingChange>,
+) -> Vec<PlanItem> {
+    plan.truncate(PLAN_ITEMS_MAX);
+    let secrets = settings.filter(|setting| setting.is_secret);
+    let secrets = secrets.filter_map(|setting| {
+        Some(texts_to_mask(
+            setting.name.as_str(),
+            setting.value.as_ref()?.reveal(),
+        ))
+    });
+    for secret in secrets.flatten().take(SETTINGS_MAX) {
+        for item in plan.iter_mut().filter(|item| item.text.contains(&secret)) {
+            item.text = item.text.replace(&secret, MASK);
+        }
+    }
+    plan
+}
