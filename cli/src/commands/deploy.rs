@@ -355,7 +355,7 @@ async fn deploy_checked(
     print_detected(connection, &manifest);
 
     // Without a manifest, the application has the name of its directory, which another project may share.
-    let has_manifest = manifest.reasons.is_empty();
+    let has_manifest = !manifest.is_recognized();
     if !has_manifest && arguments.name.is_none() {
         project.check(connection, &application, &action).await?;
     }
@@ -405,7 +405,7 @@ fn request(
     manifest: &Manifest,
     package: &Package,
 ) -> DeployRequest {
-    let has_manifest = manifest.reasons.is_empty();
+    let has_manifest = !manifest.is_recognized();
     let services = manifest
         .checked
         .spec

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use common::id::ApplicationName;
 use common::manifest;
+use common::plan::PlanItem;
 use common::suggestions::PLAN;
 use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
@@ -51,19 +52,15 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
         .map_err(|error| CommandError::file(format!("write {PMIGNORE}"), &error))?;
     let report = serde_json::json!({
         "path": path,
-        "reasons": detected.reasons,
-        "notices": detected.notices,
+        "reasons": detected.reasons(),
+        "notices": detected.notices(),
     });
     output.result(&report, |_| {
-        let notices = detected
-            .notices
+        let all: String = detected
+            .plan
             .iter()
-            .map(|notice| format!("notice: {notice}\n"));
-        let reasons = detected
-            .reasons
-            .iter()
-            .map(|reason| format!("  {reason}\n"));
-        let all: String = reasons.chain(notices).collect();
+            .map(|item| item.labeled() + "\n")
+            .collect();
         let ignored = match ignored {
             true => format!("Wrote {PMIGNORE} too, with what git ignores.\n"),
             false => String::new(),
@@ -84,16 +81,16 @@ pub(crate) fn print(arguments: &InitArguments, output: Output) -> CommandResult 
     let mut detected = detect(arguments, &source.directory, Some(&name), action)?;
     if source.directory.join(".gitignore").exists() && !source.directory.join(PMIGNORE).exists() {
         let notice = format!(".gitignore has no effect next to a manifest: copy it to {PMIGNORE}");
-        detected.notices.push(notice);
+        detected.plan.push(PlanItem::notice(notice));
     }
     let progress = Progress::new(output);
-    for line in detected.reasons.iter().chain(&detected.notices) {
-        progress.line(line);
+    for item in &detected.plan {
+        progress.line(&item.to_string());
     }
     let report = serde_json::json!({
         "manifest": detected.manifest,
-        "reasons": detected.reasons,
-        "notices": detected.notices,
+        "reasons": detected.reasons(),
+        "notices": detected.notices(),
     });
     output.result(&report, |_| detected.manifest)
 }
@@ -130,26 +127,22 @@ fn detect(
         .any(|line| line.starts_with(SERVICES_KEY))
     {
         let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
-        detected.notices.insert(0, warning.to_owned());
+        detected.plan.push(PlanItem::notice(warning));
     }
-    if detected
-        .reasons
-        .iter()
-        .any(|line| line.contains("not a managed database"))
-    {
-        detected.notices.push("if the application is running with a managed database already, its image starts empty: `pm deploy --dry-run` shows what would change".to_owned());
+    if detected.settings.has_database_image {
+        detected.plan.push(PlanItem::notice("if the application is running with a managed database already, its image starts empty: `pm deploy --dry-run` shows what would change"));
     }
     if detected.manifest.contains(PLAN) {
-        detected.notices.push("this is the plan for a new application: if it runs already, `pm deploy --dry-run` shows what would change, such as `keep`, `release` and `env`".to_owned());
+        detected.plan.push(PlanItem::notice("this is the plan for a new application: if it runs already, `pm deploy --dry-run` shows what would change, such as `keep`, `release` and `env`"));
     }
     if !detected.settings.values.is_empty() {
-        detected.notices.push("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`".to_owned());
+        detected.plan.push(PlanItem::notice("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`"));
     }
     if !detected.settings.missing.is_empty() {
         let names = Vec::from_iter(detected.settings.missing.iter().cloned()).join(" ");
-        detected.notices.push(format!(
+        detected.plan.push(PlanItem::notice(format!(
             "the compose file uses variables that are not set: {names}"
-        ));
+        )));
     }
     let Needs {
         generated,
@@ -168,9 +161,9 @@ fn detect(
             checked.spec.application,
             names.join(" ")
         );
-        detected.notices.push(format!(
+        detected.plan.push(PlanItem::notice(format!(
             "a manifest has no secrets: unless the application has these, run `{command}`"
-        ));
+        )));
     }
     Ok(detected)
 }

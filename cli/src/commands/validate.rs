@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use common::application::{CronSpec, InstanceTypeSpec, RuntimeSpec, VersionSpec};
 use common::manifest::runtime::SHELL;
+use common::plan::PlanItemKind;
 use common::time::Timestamp;
 use serde::Serialize;
 
@@ -133,7 +134,11 @@ fn human(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> String 
         "{}: application `{application}` is valid.\n",
         manifest.path.display()
     );
-    for reason in &manifest.reasons {
+    let conclusions = manifest
+        .plan
+        .iter()
+        .filter(|item| item.kind == PlanItemKind::Conclusion);
+    for reason in conclusions {
         text.push_str(&format!("  {reason}\n"));
     }
     for cron in crons {

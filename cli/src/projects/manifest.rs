@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use common::application::image::is_reference;
 use common::id::ApplicationName;
 use common::manifest::{self, CheckedManifest, Fault, MANIFEST_MAX_BYTES, Notice};
+use common::plan::PlanItem;
 use project::{Approach, ComposeSettings, Needs};
 
 use super::recognition::{RecognitionOptions, recognise};
@@ -27,8 +28,8 @@ pub(crate) struct Manifest {
     pub(crate) text: String,
     /// Its parsed content.
     pub(crate) checked: CheckedManifest,
-    /// What was concluded from which file, if the project has no manifest.
-    pub(crate) reasons: Vec<String>,
+    /// The plan, if the project has no manifest.
+    pub(crate) plan: Vec<PlanItem>,
     /// The settings that its compose file needs.
     pub(crate) settings: ComposeSettings,
     /// The variables that must be generated or asked for.
@@ -36,6 +37,11 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
+    /// True if it was concluded from the project's other files.
+    pub(crate) const fn is_recognized(&self) -> bool {
+        !self.plan.is_empty()
+    }
+
     /// The same manifest for an application with another name.
     pub(crate) fn renamed(self, name: &ApplicationName, action: &str) -> CommandResult<Self> {
         let text = manifest::renamed(&self.text, name).unwrap_or_default();
@@ -122,7 +128,7 @@ pub(crate) fn read(
         path,
         text,
         checked,
-        reasons: Vec::new(),
+        plan: Vec::new(),
         settings: ComposeSettings::default(),
         needs: Needs::default(),
     })
@@ -150,7 +156,7 @@ pub(crate) fn detect(
     })?;
     checked
         .notices
-        .extend(detected.notices.into_iter().map(|message| Notice {
+        .extend(detected.notices().into_iter().map(|message| Notice {
             line: 1,
             path: String::new(),
             message,
@@ -159,7 +165,7 @@ pub(crate) fn detect(
         path: directory.to_owned(),
         text: detected.manifest,
         checked,
-        reasons: detected.reasons,
+        plan: detected.plan,
         settings: detected.settings,
         needs: detected.needs,
     })

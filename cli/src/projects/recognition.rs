@@ -8,6 +8,7 @@ use std::path::Path;
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
+use common::plan::PlanItem;
 use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Unknown};
 
 use crate::error::{CommandError, CommandResult};
@@ -106,7 +107,9 @@ pub(crate) fn recognise(
     let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
     let name = name.map_or(&*dir_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;
-    detected.notices.extend(unreadable.into_inner());
+    detected
+        .plan
+        .extend(unreadable.into_inner().into_iter().map(PlanItem::notice));
     Ok(detected)
 }
 

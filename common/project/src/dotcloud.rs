@@ -21,9 +21,9 @@ use service::{Service, ServiceKind};
 pub(super) const FILES: [&str; 3] = ["dotcloud.yml", "dotcloud_build.yml", "dotcloud.yaml"];
 /// Moves the source to where the old platform had it. The layer of Debian packages stays.
 pub(super) fn move_source(draft: &mut Draft, to: &str, reason: &str) {
-    draft.prepare("shopt -s dotglob extglob", reason);
+    draft.arrange("shopt -s dotglob extglob", reason);
     let command = format!("mkdir .{to}; mv !(.{to}|.pm-apt|manifest.y*) .{to}; mv .{to} {to}");
-    draft.prepare(command, reason);
+    draft.arrange(command, reason);
 }
 
 /// Adds the content of a `dotcloud.yml` and returns its name; none if there is no such file.

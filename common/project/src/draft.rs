@@ -1,12 +1,13 @@
 //! A draft of a manifest, in which each part knows the file that it comes from.
 
 pub(crate) mod database;
+mod plan;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;
 
 use common::application::keep::KeptPath;
-use common::manifest::{runtime, service, variable_name};
+use common::manifest::{runtime, variable_name};
 use common::secret::SecretFormat;
 use serde_json::Value;
 
@@ -71,7 +72,7 @@ pub(super) struct Command {
     pub(super) text: String,
     /// The file that it comes from.
     pub(super) reason: String,
-    /// The text that the plan shows instead of a script of ours.
+    /// The text that the plan shows instead of a script of ours. If it is empty, the plan has no line.
     pub(super) summary: Option<&'static str>,
 }
 
@@ -163,19 +164,6 @@ impl Command {
         }
     }
 
-    /// Its line in the plan. `when` follows the command itself.
-    fn describe(&self, when: &str) -> String {
-        let Self {
-            text,
-            reason,
-            summary,
-        } = self;
-        summary.map_or_else(
-            || format!("{reason}: `{text}`{when}"),
-            |summary| format!("{reason}: {summary}"),
-        )
-    }
-
     pub(super) fn new(text: impl Into<String>, reason: &str) -> Self {
         Self {
             summary: None,
@@ -250,7 +238,7 @@ impl Draft {
     /// Makes the build stop with advice if the node lacks a program that is not a runtime.
     pub(super) fn require(&mut self, program: &str, installation: &str, reason: &str) {
         let advice = format!("{program} is not installed on this node: it needs {installation}");
-        self.prepare(
+        self.arrange(
             format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
             reason,
         );
@@ -261,10 +249,21 @@ impl Draft {
         self.prepare.push(Command::new(text, reason));
     }
 
-    /// Adds a build command before all others, unless there is the same one.
+    /// Adds a build command of ours, which the plan shows as `summary`.
+    pub(super) fn script(&mut self, text: impl Into<String>, reason: &str, summary: &'static str) {
+        self.prepare
+            .push(Command::script(text.into(), reason, summary));
+    }
+
+    /// Adds a build command of ours that a person need not check, such as one that moves files. The plan leaves it out.
+    pub(super) fn arrange(&mut self, text: impl Into<String>, reason: &str) {
+        self.script(text, reason, "");
+    }
+
+    /// Adds such a command before all others, unless there is the same one.
     pub(super) fn prepare_first(&mut self, text: String, reason: &str) {
         if self.prepare.iter().all(|known| known.text != text) {
-            self.prepare.insert(0, Command::new(text, reason));
+            self.prepare.insert(0, Command::script(text, reason, ""));
         }
     }
 
@@ -370,85 +369,13 @@ impl Draft {
                 sleeping.join(" ")
             ));
         }
-        let notices = self.warnings.iter().chain(&self.notices);
         DetectedProject {
-            reasons: self.reasons(),
-            notices: notices
-                .map(|notice| with_name(notice, &self.name))
-                .collect(),
+            plan: self.plan(),
             manifest: write::manifest(&self),
             settings: self.settings,
             needs: self.needs,
         }
     }
-
-    fn reasons(&self) -> Vec<String> {
-        let mut reasons = Vec::new();
-        if let Some(language) = &self.language {
-            let name = language.plugin.rsplit('.').next().unwrap_or_default();
-            reasons.push(format!(
-                "{}: {name}, version {}",
-                language.reason, language.version
-            ));
-        }
-        for (name, reason) in &self.apt {
-            reasons.push(format!(
-                "{reason}: the Debian package `{}`",
-                name.trim_end_matches('?')
-            ));
-        }
-        reasons.extend(self.prepare.iter().map(|one| one.describe("")));
-        reasons.extend(
-            self.release
-                .iter()
-                .map(|one| one.describe(" runs before each release")),
-        );
-        for Process {
-            name,
-            program,
-            reason,
-            ..
-        } in &self.processes
-        {
-            reasons.push(match program {
-                Program::Shell(text) => format!("{reason}: `{name}` runs `{text}`"),
-                Program::Files(root) => format!("{reason}: the files in `{root}` are served"),
-                Program::Pages(root) => format!("{reason}: PHP serves the pages in `{root}`"),
-                Program::Image(keys) => match keys.get("image").and_then(Value::as_str) {
-                    Some(image) => format!("{reason}: `{name}` runs the image {image}"),
-                    None => format!("{reason}: `{name}` is built with buildah"),
-                },
-            });
-        }
-        for Database {
-            name,
-            plugin,
-            reason,
-            ..
-        } in &self.databases
-        {
-            let title = service::database(plugin).map_or("", |database| database.title);
-            reasons.push(format!("{reason}: `{name}` is a {title}"));
-        }
-        for (path, reason) in &self.keep {
-            reasons.push(format!("{reason}: the application stores data in `{path}`"));
-        }
-        let conclusions = self.conclusions.iter();
-        reasons.extend(conclusions.map(|(place, conclusion)| format!("{place}: {conclusion}")));
-        reasons
-    }
-}
-
-/// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
-fn with_name(notice: &str, name: &str) -> String {
-    let is_separator = |one: char| !one.is_ascii_alphanumeric() && one != '_';
-    let parts = notice.split_inclusive(is_separator).map(|part| {
-        match part.trim_end_matches(is_separator) {
-            APP => part.replacen(APP, name, 1),
-            _ => part.to_owned(),
-        }
-    });
-    parts.collect()
 }
 
 /// Converts a name to one that is valid for an application.

@@ -105,7 +105,7 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
         if let Some((directory, _)) = database.rsplit_once('/') {
             let command = format!("mkdir -p -- {}", common::launch::quoted(directory));
             if draft.prepare.iter().all(|known| known.text != command) {
-                draft.prepare(command, file);
+                draft.arrange(command, file);
             }
         }
     }

@@ -56,6 +56,7 @@ use std::fmt;
 use common::api::runtimes::RuntimeView;
 use common::application::image::Capability;
 use common::manifest::runtime::IMAGE;
+use common::plan::{PlanItem, PlanItemKind};
 use toml::de::{DeTable, DeValue};
 
 use draft::Draft;
@@ -209,14 +210,34 @@ impl Source<'_> {
 pub struct DetectedProject {
     /// A manifest, with a comment for each reason.
     pub manifest: String,
-    /// What was concluded from which file, one sentence each.
-    pub reasons: Vec<String>,
-    /// Parts of the project's files that the manifest lacks, with what to do instead.
-    pub notices: Vec<String>,
+    /// The conclusions, each with its file; then the parts of the files that the manifest lacks, with what to do instead.
+    pub plan: Vec<PlanItem>,
     /// The settings that its compose file needs.
     pub settings: ComposeSettings,
     /// The variables that must be generated or asked for.
     pub needs: Needs,
+}
+
+impl DetectedProject {
+    /// The conclusions as sentences.
+    #[must_use]
+    pub fn reasons(&self) -> Vec<String> {
+        let conclusions = self
+            .plan
+            .iter()
+            .filter(|item| item.kind == PlanItemKind::Conclusion);
+        conclusions.map(ToString::to_string).collect()
+    }
+
+    /// The warnings and the notices as sentences.
+    #[must_use]
+    pub fn notices(&self) -> Vec<String> {
+        let others = self
+            .plan
+            .iter()
+            .filter(|item| item.kind != PlanItemKind::Conclusion);
+        others.map(ToString::to_string).collect()
+    }
 }
 
 /// The project's files do not say how to run it.

@@ -138,7 +138,7 @@ fn add_cleanup(
         .collect();
     if commands.is_empty() {
         if !draft.has_no_processes() {
-            draft.prepare("rm -rf node_modules", FILE);
+            draft.arrange("rm -rf node_modules", FILE);
         }
         return;
     }
@@ -177,7 +177,7 @@ fn add_cleanup(
         let link = format!(
             "mkdir -p node_modules/.bin && ln -sf ../../.{name}/node_modules/.bin/{name} node_modules/.bin"
         );
-        draft.prepare(
+        draft.arrange(
             format!("npm install --prefix .{name} {tool} && {link}"),
             FILE,
         );

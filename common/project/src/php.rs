@@ -91,7 +91,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore");
     if composer.get("require").is_some() && has_packages {
         // Without these lists, Composer would replace all packages.
-        draft.prepare("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php");
+        draft.script("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php", "`composer install` updates the packages, if the node has Composer");
     } else if composer.get("require").is_some() {
         draft.require("composer", "pm runtime add php", FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
@@ -177,7 +177,7 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
             "for one in {pairs}; do php -m | grep -ix ${{one%:*}} >/dev/null || echo ${{one#*:}}; done | sort -u"
         );
         let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
-        draft.prepare(
+        draft.arrange(
             format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
             if source.has(FILE) {
                 FILE

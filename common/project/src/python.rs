@@ -106,7 +106,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         .filter(|_| source.has("manage.py") && !source.has("bin/post_compile"))
     {
         // These may be settings that production does not use.
-        draft.prepare("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path);
+        draft.script("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path, "`python manage.py compress`");
     }
     if source.has("bin/post_compile") {
         draft.prepare("bash bin/post_compile", "bin/post_compile");

@@ -36,7 +36,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         );
     } else {
         // A Procfile names them there.
-        draft.prepare("mkdir -p target && ln -sfn ../bin target/release", FILE);
+        draft.arrange("mkdir -p target && ln -sfn ../bin target/release", FILE);
     }
     true
 }

@@ -67,7 +67,7 @@ pub(super) fn add_built(source: &Source<'_>, draft: &mut Draft) {
             "mkdocs"
         };
         let packages = requirements.map_or_else(|| theme.to_owned(), |file| format!("-r {file}"));
-        draft.prepare(format!("[ -e .venv/bin/mkdocs ] || {{ python -m venv .venv && .venv/bin/pip install {packages}; }}"), file);
+        draft.arrange(format!("[ -e .venv/bin/mkdocs ] || {{ python -m venv .venv && .venv/bin/pip install {packages}; }}"), file);
         draft.prepare(
             ".venv/bin/mkdocs build --site-dir site && rm -r .venv",
             file,

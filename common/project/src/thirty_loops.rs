@@ -197,7 +197,7 @@ impl Configuration {
             return;
         }
         draft.language = Some(Language::latest(runtime::PYTHON, FILE));
-        draft.prepare("python3 -m venv .venv && ln -s .venv env", FILE);
+        draft.arrange("python3 -m venv .venv && ln -s .venv env", FILE);
         let default = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
         let file = self.get("environment", "requirements").or_else(default);
         let file = file.map(|file| format!(" -r {}", quoted(&format!("current/{file}"))));

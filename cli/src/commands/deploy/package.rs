@@ -44,7 +44,7 @@ impl Package {
         let progress = &connection.progress;
         progress.spin("packing");
         let source = directory.to_owned();
-        let has_manifest = manifest.reasons.is_empty();
+        let has_manifest = !manifest.is_recognized();
         let mounted = mounted_paths(&manifest.checked.spec);
         let needed = mounted.clone();
         let (contents, git_ignored) = blocking(action, move || {

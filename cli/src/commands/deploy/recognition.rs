@@ -73,7 +73,7 @@ pub(super) async fn fit_runtimes(
     arguments: &DeployArguments,
     manifest: Manifest,
 ) -> CommandResult<Manifest> {
-    if manifest.reasons.is_empty() {
+    if !manifest.is_recognized() {
         return Ok(manifest);
     }
     let action = deploy_action(&arguments.directory);
@@ -145,11 +145,11 @@ fn approach_of(application: Option<&ApplicationView>) -> Approach {
 
 /// Prints what was concluded from the project's files, and the notices about the manifest.
 pub(super) fn print_detected(connection: &Connection, manifest: &Manifest) {
-    if !manifest.reasons.is_empty() {
+    if manifest.is_recognized() {
         let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
         connection.inform(line);
     }
-    for reason in &manifest.reasons {
+    for reason in &manifest.plan {
         connection.inform(&format!("  {reason}"));
     }
     for notice in &manifest.checked.notices {

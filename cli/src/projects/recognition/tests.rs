@@ -169,7 +169,7 @@ fn output_for(name: &str) -> String {
             let checked = manifest::parse(text);
             let checked = checked.unwrap_or_else(|faults| panic!("{name}: {faults:?}\n{text}"));
             assert_eq!(checked.notices, [], "{name}: {text}");
-            let all = [taken.reasons, taken.notices, vec![taken.manifest]];
+            let all = [taken.reasons(), taken.notices(), vec![taken.manifest]];
             all.concat().join("\n")
         }
     }

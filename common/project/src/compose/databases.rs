@@ -143,6 +143,7 @@ impl Translation<'_> {
             Ok(()) => {}
             Err(doubt) if !is_kept => {
                 if plugin.is_some() {
+                    draft.settings.has_database_image = true;
                     draft.explain(
                         cause,
                         format!("`{name}` is not a managed database: {doubt}"),

@@ -22,6 +22,8 @@ pub struct ComposeSettings {
     pub missing: BTreeSet<String>,
     /// The services of which the user must choose the public one, because the file does not say.
     pub site_choices: Vec<String>,
+    /// True if a database runs as its image, although the cluster could manage one of its kind.
+    pub has_database_image: bool,
 }
 
 /// The templates under `environment`. A name without a value passes on what is set.

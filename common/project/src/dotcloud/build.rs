@@ -132,7 +132,7 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
     files.dedup();
     packages.sort();
     packages.dedup();
-    draft.prepare("python3 -m venv .venv && ln -s .venv env", &reason);
+    draft.arrange("python3 -m venv .venv && ln -s .venv env", &reason);
     let files: String = files
         .iter()
         .map(|file| format!(" -r {}", quoted(file)))

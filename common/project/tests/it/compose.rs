@@ -94,7 +94,7 @@ impl Stack {
 
     #[track_caller]
     fn assert_says(&self, text: &str) {
-        let all = [&self.project.reasons, &self.project.notices].map(|lines| lines.join("\n"));
+        let all = [self.project.reasons(), self.project.notices()].map(|lines| lines.join("\n"));
         assert!(all.iter().any(|lines| lines.contains(text)), "{all:#?}");
     }
 }

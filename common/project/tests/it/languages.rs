@@ -128,7 +128,7 @@ fn newest_available_version_that_the_project_allows_is_used() {
         let package =
             format!(r#"{{"scripts": {{"start": "x"}}, "engines": {{"node": "{range}"}}}}"#);
         match detect_on(&[("package.json", &package), (".nvmrc", pinned)], &runtimes) {
-            Ok(project) => [project.reasons, project.notices].concat().join("\n"),
+            Ok(project) => [project.reasons(), project.notices()].concat().join("\n"),
             Err(reason) => reason.to_string(),
         }
     };

@@ -24,7 +24,7 @@ fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
         .required
         .iter()
         .map(|(name, place)| format!("ask {name} {place}"));
-    let lines = found.reasons.iter().chain(&found.notices).cloned();
+    let lines = found.reasons().into_iter().chain(found.notices());
     let lines: Vec<String> = lines.chain(generated).chain(required).collect();
     format!("{text}\n{}", lines.join("\n"))
 }

@@ -190,7 +190,7 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
     ] {
         assert!(
             detected
-                .notices
+                .notices()
                 .iter()
                 .any(|notice| notice.contains(output)),
             "{output}: {detected:?}"
@@ -198,7 +198,7 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
     }
     assert!(
         detected
-            .reasons
+            .reasons()
             .iter()
             .any(|reason| reason.starts_with("runtime.txt: python, version 3.11"))
     );
@@ -226,7 +226,7 @@ fn unrecognized_project_is_refused_with_what_is_missing() {
 pub(crate) fn render(files: &[(&str, &str)]) -> String {
     launch_command(files);
     let detected = detect_files(files).unwrap();
-    format!("{}\n{}", detected.manifest, detected.notices.join("\n"))
+    format!("{}\n{}", detected.manifest, detected.notices().join("\n"))
 }
 
 #[track_caller]

@@ -1,0 +1,112 @@
+//! The plan of a draft: what a person must check, each line with the file that it comes from.
+
+use common::manifest::service;
+use common::plan::PlanItem;
+use serde_json::Value;
+
+use super::{APP, Command, Draft, Process, Program};
+use crate::pattern::pattern;
+
+impl Draft {
+    /// The conclusions, the warnings and the notices.
+    pub(super) fn plan(&self) -> Vec<PlanItem> {
+        let mut plan = Vec::new();
+        let mut conclude = |place: &str, text: String| plan.push(PlanItem::conclusion(place, text));
+        if let Some(language) = &self.language {
+            let name = language.plugin.rsplit('.').next().unwrap_or_default();
+            conclude(
+                &language.reason,
+                format!("{name}, version {}", language.version),
+            );
+        }
+        for (name, reason) in &self.apt {
+            conclude(
+                reason,
+                format!("the Debian package `{}`", name.trim_end_matches('?')),
+            );
+        }
+        for (commands, when) in [
+            (&self.prepare, ""),
+            (&self.release, " runs before each release"),
+        ] {
+            for command in commands
+                .iter()
+                .filter(|command| command.summary != Some(""))
+            {
+                conclude(&command.reason, command.describe(when));
+            }
+        }
+        for process in &self.processes {
+            conclude(&process.reason, process.describe());
+        }
+        for database in &self.databases {
+            let title = service::database(database.plugin).map_or("", |known| known.title);
+            conclude(
+                &database.reason,
+                format!("`{}` is a {title}", database.name),
+            );
+        }
+        for (path, reason) in &self.keep {
+            conclude(reason, format!("the application stores data in `{path}`"));
+        }
+        for (place, conclusion) in &self.conclusions {
+            conclude(place, conclusion.clone());
+        }
+        plan.extend(
+            self.warnings
+                .iter()
+                .map(|text| PlanItem::warning(with_name(text, &self.name))),
+        );
+        plan.extend(
+            self.notices
+                .iter()
+                .map(|text| PlanItem::notice(with_name(text, &self.name))),
+        );
+        plan
+    }
+}
+
+impl Command {
+    /// Its line in the plan. `when` follows the command itself.
+    fn describe(&self, when: &str) -> String {
+        self.summary
+            .map_or_else(|| format!("`{}`{when}", self.text), str::to_owned)
+    }
+}
+
+impl Process {
+    fn describe(&self) -> String {
+        let name = &self.name;
+        match &self.program {
+            Program::Shell(text) => {
+                // The steps with which we recreate the surroundings of another platform.
+                let preamble = pattern!(
+                    r"^(export PORT_\w+=\$PORT; )*(cd (~|~/current|/app/current) && )(exec )?"
+                );
+                format!("`{name}` runs `{}`", preamble.replace(text, ""))
+            }
+            Program::Files(root) => format!("the files in `{root}` are served"),
+            Program::Pages(root) => format!("PHP serves the pages in `{root}`"),
+            Program::Image(keys) => match keys
+                .get("image_template")
+                .or_else(|| keys.get("image"))
+                .and_then(Value::as_str)
+            {
+                Some(image) => format!("`{name}` runs the image {image}"),
+                None => format!("`{name}` is built with buildah"),
+            },
+        }
+    }
+}
+
+/// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
+fn with_name(notice: &str, name: &str) -> String {
+    let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
+    let parts = notice.split_inclusive(is_separator).map(|part| {
+        match part.trim_end_matches(is_separator) {
+            APP => part.replacen(APP, name, 1),
+            _ => part.to_owned(),
+        }
+    });
+    parts.collect()
+}
