@@ -82,7 +82,7 @@ pub fn quoted(text: &str) -> String {
 }
 
 /// We do not use the `shlex` crate, because it silently drops everything after a `#`.
-fn split(command: &str) -> Result<Vec<String>, LaunchError> {
+pub(crate) fn split(command: &str) -> Result<Vec<String>, LaunchError> {
     let words = tokenize(command)?;
     Ok(words.iter().map(|word| word.masked(|_| true)).collect())
 }

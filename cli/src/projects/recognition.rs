@@ -154,7 +154,7 @@ impl ApproachArguments {
             compose: ComposeOptions {
                 public: &self.public,
                 profiles: &self.compose_profile,
-                existing: None,
+                ..ComposeOptions::default()
             },
             ..RecognitionOptions::new(self.chosen().unwrap_or_default())
         }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CString, OsStr, OsString};
 use std::io::Read as _;
+use std::io::Write as _;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
@@ -88,6 +89,25 @@ pub(super) enum EntryKind {
     },
 }
 
+/// The CRC-32 of the names and contents of a directory's entries.
+fn fingerprint(directory: &Path, entries: &[Entry]) -> std::io::Result<u32> {
+    let mut sum = flate2::CrcWriter::new(std::io::sink());
+    for entry in entries {
+        let path = directory.join(&entry.name);
+        sum.write_all(entry.name.as_encoded_bytes())?;
+        match &entry.kind {
+            EntryKind::Directory { entries, .. } => {
+                sum.write_all(&fingerprint(&path, entries)?.to_le_bytes())?
+            }
+            EntryKind::File { .. } => {
+                std::io::copy(&mut std::fs::File::open(path)?, &mut sum).map(drop)?
+            }
+            EntryKind::Link { target, .. } => sum.write_all(target.as_bytes())?,
+        }
+    }
+    Ok(sum.crc().sum())
+}
+
 impl Contents {
     /// Lists a user's directory, without [`EXCLUDED_NAMES`] and what [`PMIGNORE`] lists.
     ///
@@ -129,6 +149,38 @@ impl Contents {
             }
         }
         true
+    }
+
+    /// A fingerprint for each entry of a directory, which changes with any file below that entry. A directory with more
+    /// than `most` entries has a single one, under the empty name.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn fingerprints(
+        &self,
+        directory: &Path,
+        most: usize,
+    ) -> std::io::Result<BTreeMap<String, u32>> {
+        let mut entries = &self.entries[..];
+        for name in directory.iter().filter(|name| *name != ".") {
+            entries = match entries
+                .iter()
+                .find(|entry| entry.name == name)
+                .map(|entry| &entry.kind)
+            {
+                Some(EntryKind::Directory { entries: inner, .. }) => inner,
+                Some(_) | None => &[],
+            };
+        }
+        let directory = self.directory.join(directory);
+        if entries.len() > most {
+            return Ok([(String::new(), fingerprint(&directory, entries)?)].into());
+        }
+        let each = entries.iter().map(|entry| {
+            let name = entry.name.to_string_lossy().into_owned();
+            Ok((name, fingerprint(&directory, std::slice::from_ref(entry))?))
+        });
+        each.collect()
     }
 
     /// The size of the uncompressed archive.

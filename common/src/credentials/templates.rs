@@ -189,8 +189,11 @@ mod tests {
 
         let words = container.mark_arguments(vec!["-p${PASSWORD}".into(), "$$HOME".into()]);
 
-        let filled: Vec<_> = words.iter().map(|one| fill_argument(one, &env)).collect();
+        let filled: Vec<_> = words
+            .iter()
+            .flat_map(|one| fill_argument(one, &env))
+            .collect();
         assert_eq!(filled, ["-pp$w d", "$HOME"]);
-        assert_eq!(fill_argument("${PASSWORD}", &env), "${PASSWORD}");
+        assert_eq!(fill_argument("${PASSWORD}", &env), ["${PASSWORD}"]);
     }
 }

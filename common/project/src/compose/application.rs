@@ -36,6 +36,8 @@ pub struct ComposeOptions<'a> {
     pub profiles: &'a [String],
     /// The existing parts of the application, if they are known.
     pub existing: Option<&'a Existing>,
+    /// True if the cluster fills images and lists of arguments from the settings. Otherwise, `.env` fills them here.
+    pub follows_settings: bool,
 }
 
 /// A compose file, and what has been decided about it.
@@ -142,6 +144,11 @@ impl<'a> Translation<'a> {
         Ok(translation)
     }
 
+    /// True if the cluster fills all references in commands and images.
+    pub(super) const fn follows_settings(&self) -> bool {
+        self.source.compose.follows_settings && !self.is_shared
+    }
+
     /// The services that become types.
     pub(super) fn running(&self) -> impl Iterator<Item = &Service> {
         let all = self.document.services.iter();
@@ -208,12 +215,16 @@ impl<'a> Translation<'a> {
             .take()
             .into_iter()
             .for_each(|text| draft.warn(text));
+        if self.follows_settings() {
+            self.scope.record_visible(&mut draft.settings);
+        }
         // A `git push` has no `.env`, but must deploy the same files.
         let files = self.scope.local.get_key_value(FILE_LIST);
         draft
             .settings
             .values
             .extend(files.map(|(name, value)| ((None, name.clone()), Secret::new(value.clone()))));
+        draft.settings.plain.insert(FILE_LIST.to_owned());
         secrets::add_to_manifest(&used, &self.scope, draft);
         let networks = |service: &Service| {
             service
@@ -234,7 +245,7 @@ impl<'a> Translation<'a> {
 
     /// A text with the values of its variables, for a key that the cluster does not fill.
     pub(super) fn literal(&self, template: &str, cause: &str) -> Result<String, Unknown> {
-        let filled = self.scope.fill(template);
+        let filled = self.scope.fill_visible(template);
         if let Some(name) = names(template)
             .iter()
             .find(|name| self.scope.is_hidden(name))

@@ -1,8 +1,9 @@
 //! The commands and the health check of a service, as parameters of its image.
 
-use common::application::image::interpolation::{Part, names, parts};
+use common::application::image::interpolation::{Part, WORDS, names, parts};
 use common::launch::quoted;
 use common::manifest::tree::Node;
+use common::secret::is_secret_name;
 use serde_json::{Map, Value};
 
 use super::super::Unknown;
@@ -14,6 +15,9 @@ use super::service::Service;
 /// The characters around a reference while a command is split. Unicode leaves them to private use.
 const OPENING: char = '\u{e000}';
 const CLOSING: char = '\u{e001}';
+
+/// Follows [`OPENING`] for a reference outside of quotation marks.
+const UNQUOTED: char = '@';
 
 /// The default of `start_timeout` for images, and its limit, in seconds.
 const START_SECONDS: std::ops::RangeInclusive<u64> = 180..=3600;
@@ -103,14 +107,23 @@ impl Translation<'_> {
         nodes.map(word).collect()
     }
 
-    /// The words of a command that is written as one text. Compose fills it first, so only a reference that cannot
-    /// change the words stays one.
+    /// The words of a command that is written as one text. Compose fills it first, so the value of a reference outside
+    /// of quotation marks is split too. An older cluster cannot do that, and gets such a value from here.
     fn split(
         &self,
         template: &str,
         cause: &str,
         draft: &mut Draft,
     ) -> Result<Vec<String>, Unknown> {
+        // Without any words, the image's own command runs.
+        let filled = self.scope.fill(template);
+        let is_empty = filled.text.trim().is_empty() && filled.required.is_empty();
+        if self.follows_settings()
+            && is_empty
+            && !names(template).iter().any(|name| self.scope.is_set(name))
+        {
+            return Ok(Vec::new());
+        }
         let (mut text, mut references) = (String::new(), Vec::new());
         for part in parts(template) {
             match part {
@@ -137,12 +150,19 @@ impl Translation<'_> {
             let pieces = word
                 .split(OPENING)
                 .map(|piece| match piece.split_once(CLOSING) {
-                    Some((number, rest)) => {
+                    Some((marked, rest)) => {
+                        let number = marked.trim_start_matches(UNQUOTED);
                         let reference = number
                             .parse()
                             .ok()
                             .and_then(|number: usize| references.get(number));
-                        reference.cloned().unwrap_or_default() + &escape(rest)
+                        let reference = reference.cloned().unwrap_or_default();
+                        let is_split = number != marked && self.follows_settings();
+                        (if is_split {
+                            self.as_words(&reference)
+                        } else {
+                            reference
+                        }) + &escape(rest)
                     }
                     None => escape(piece),
                 });
@@ -155,6 +175,21 @@ impl Translation<'_> {
         Ok(words.into_iter().map(restore).collect())
     }
 
+    /// Marks the references in a template whose values the cluster must split. A secret is always one word.
+    fn as_words(&self, template: &str) -> String {
+        let marked = parts(template).map(|part| match part {
+            Part::Text(text) => escape(text),
+            Part::Reference { name, modifier } => {
+                let is_secret = is_secret_name(name) || self.scope.generated.contains_key(name);
+                format!(
+                    "${{{name}{}{modifier}}}",
+                    if is_secret { "" } else { WORDS }
+                )
+            }
+        });
+        marked.collect()
+    }
+
     fn stays_reference(&self, reference: &str) -> bool {
         let (scope, filled) = (&self.scope, self.scope.fill(reference));
         let is_unknown = |name: &String| {
@@ -164,8 +199,12 @@ impl Translation<'_> {
             && !filled
                 .text
                 .contains(|one: char| one.is_whitespace() || "'\"\\;&|<>".contains(one));
+        let is_setting = !names(&scope.defer(reference)).is_empty();
         !self.is_shared
-            && (is_word || !filled.required.is_empty() || names(reference).iter().any(is_unknown))
+            && (is_word
+                || self.follows_settings() && is_setting
+                || !filled.required.is_empty()
+                || names(reference).iter().any(is_unknown))
     }
 }
 
@@ -196,6 +235,7 @@ fn split_words(text: &str) -> Option<(Vec<String>, Option<char>)> {
                 words.extend(word.filter(|word| !is_descriptor(word)));
                 return Some((words, Some(one)));
             }
+            (OPENING, None) => word.get_or_insert_default().extend([OPENING, UNQUOTED]),
             (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
             (_, None) => {
                 word.get_or_insert_default().push(one);

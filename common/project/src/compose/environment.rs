@@ -18,6 +18,10 @@ use super::service::Service;
 pub struct ComposeSettings {
     /// The values in its files, by instance type (none for all) and name.
     pub values: BTreeMap<(Option<String>, String), Secret>,
+    /// The names of those for all types that are not secret, because the manifest shows them.
+    pub plain: BTreeSet<String>,
+    /// The directories of the project that fill a volume once.
+    pub seeds: BTreeSet<String>,
     /// The variables that it refers to without a default, and that nothing sets.
     pub missing: BTreeSet<String>,
     /// The services of which the user must choose the public one, because the file does not say.

@@ -222,6 +222,7 @@ impl Translation<'_> {
             if is_file || *is_read_only || path == "." {
                 return Ok(true);
             }
+            draft.settings.seeds.insert(path.clone());
             draft.notice(format!("{cause}: {target} persists, and starts with the files in {path}, unless .gitignore names them; add `:ro` to deploy them each time"));
         } else if is_path && is_meant_as_file(entry, target) {
             return Err(format!(

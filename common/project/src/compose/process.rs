@@ -1,9 +1,11 @@
 //! The instance type that a service becomes, apart from its variables, commands, mounts and network.
 
 use common::application::StopSignal;
+use common::application::image::interpolation::{interpolate, names};
 use common::application::image::is_reference;
 use common::manifest::quantity::is_memory;
 use common::manifest::variable_name;
+use common::secret::is_secret_name;
 use serde_json::{Map, Value, json};
 
 use super::super::draft::{Draft, Keys, Process, Program};
@@ -75,6 +77,12 @@ impl Translation<'_> {
             self.image(service, &mut mounts)?,
             ("interpolate", true.into()),
         ]);
+        if keys.contains_key("image") {
+            keys.extend(
+                self.image_template(service)
+                    .map(|template| ("image_template", template.into())),
+            );
+        }
         mounts.add_to(&mut keys, !self.is_shared);
         for (key, parameter) in [("user", "user"), ("working_dir", "directory")] {
             let text = self.literal_at(service, &[key])?;
@@ -122,6 +130,34 @@ impl Translation<'_> {
         literal.transpose()
     }
 
+    /// The template from which the cluster takes the image of a service, if settings are part of its name.
+    fn image_template(&self, service: &Service) -> Option<String> {
+        let template = self.scope.expand(service.find(&["image"])?.1.text()?);
+        let names = names(&template);
+        // The cluster would write a secret into the manifest.
+        let is_open = !names.is_empty() && !names.iter().any(|name| is_secret_name(name));
+        (self.follows_settings() && is_open).then_some(template)
+    }
+
+    /// The image of a service as far as it is known here. The cluster replaces one that needs a secret setting.
+    fn image_name(&self, service: &Service) -> Result<Option<String>, Unknown> {
+        let scope = &self.scope;
+        let is_unreadable =
+            |name: &str| scope.existing.contains(name) && scope.value(name).is_none();
+        let template = self
+            .image_template(service)
+            .filter(|template| names(template).iter().any(|name| is_unreadable(name)));
+        let Some(template) = template else {
+            return self.literal_at(service, &["image"]);
+        };
+        let value_of = |name: &str| {
+            scope
+                .value(name)
+                .or_else(|| is_unreadable(name).then(|| "unknown".to_owned()))
+        };
+        Ok(Some(interpolate(&template, &value_of).text))
+    }
+
     /// The parameter `build` or `image`. Adds the volumes of a Dockerfile to `mounts`.
     fn image(
         &self,
@@ -141,7 +177,7 @@ impl Translation<'_> {
             builders.find(|other| image.is_some() && other.text(&["image"], &self.scope) == image)
         });
         let Some(builder) = builder else {
-            let image = self.literal_at(service, &["image"])?;
+            let image = self.image_name(service)?;
             let image = image.ok_or_else(|| refused("has neither `image` nor `build`"))?;
             if !is_reference(&image) {
                 return Err(refused(&format!(

@@ -3,13 +3,14 @@
 //! Variables and commands keep their references, which the cluster fills from the application's settings. So the values
 //! of `.env` stay out of the manifest, which everyone who sees the application can read.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::image::interpolation::{Interpolated, Part, interpolate, names, parts};
 use common::manifest::variable_name;
-use common::secret::{SecretFormat, is_secret_name, texts_to_mask};
+use common::secret::{Secret, SecretFormat, is_secret_name, texts_to_mask};
 
-use super::super::{Source, Unknown};
+use super::super::{ComposeSettings, Source, Unknown};
 
 /// The file with the values for `${NAME}`.
 pub(super) const ENV_FILE: &str = ".env";
@@ -38,13 +39,27 @@ pub(super) struct Scope {
     built_in: BTreeMap<String, String>,
     /// The names in `local` that come from included projects.
     included: BTreeSet<String>,
+    /// The settings that are not secret. They take the place of a missing `.env`.
+    stored: BTreeMap<String, String>,
+    /// The names whose values have become part of the manifest.
+    visible: RefCell<BTreeSet<String>>,
 }
 
 impl Scope {
     pub(super) fn read(name: &str, source: &Source<'_>) -> Result<Self, Unknown> {
         let built_in = [("PWD", "."), ("COMPOSE_PROJECT_NAME", name)];
         let existing = source.compose.existing.iter();
+        let stored = existing
+            .clone()
+            .flat_map(|existing| existing.variables.clone());
+        let stored = stored.filter(|(name, value)| {
+            source.compose.follows_settings
+                && !value.is_empty()
+                && !is_secret_name(name)
+                && !value.contains("${{")
+        });
         Ok(Self {
+            stored: stored.collect(),
             local: read_file(source, ENV_FILE)?.unwrap_or_default(),
             existing: existing
                 .flat_map(|one| one.variables.keys().cloned())
@@ -73,12 +88,13 @@ impl Scope {
         Ok(())
     }
 
-    /// The value of a variable, as far as the project's files have it.
+    /// The value of a variable, as far as the project's files or the readable settings have it.
     pub(super) fn value(&self, name: &str) -> Option<String> {
         let local = |name: &str| {
             self.local
                 .get(name)
                 .or_else(|| self.built_in.get(name))
+                .or_else(|| self.stored.get(name))
                 .cloned()
         };
         local(name).or_else(|| Some(interpolate(self.shared.get(name)?, &local).text))
@@ -87,6 +103,25 @@ impl Scope {
     /// Replaces the references in a template.
     pub(super) fn fill(&self, template: &str) -> Interpolated {
         interpolate(template, &|name| self.value(name))
+    }
+
+    /// Does the same for a text that becomes part of the manifest, or decides it.
+    pub(super) fn fill_visible(&self, template: &str) -> Interpolated {
+        self.visible.borrow_mut().extend(names(template));
+        self.fill(template)
+    }
+
+    /// Adds the values in such texts to the settings, where a deployment without `.env` can read them.
+    pub(super) fn record_visible(&self, settings: &mut ComposeSettings) {
+        let visible = self.visible.borrow();
+        for (name, value) in &self.local {
+            if visible.contains(name) && !self.is_hidden(name) && variable_name(name).is_ok() {
+                settings
+                    .values
+                    .insert((None, name.clone()), Secret::new(value.clone()));
+                settings.plain.insert(name.clone());
+            }
+        }
     }
 
     /// True if a variable will have a value in the cluster.

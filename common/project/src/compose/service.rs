@@ -98,7 +98,7 @@ impl Service {
 
     /// The text at a path of keys, with the values of its variables.
     pub(super) fn text(&self, path: &[&str], scope: &Scope) -> Option<String> {
-        Some(scope.fill(self.find(path)?.1.text()?).text)
+        Some(scope.fill_visible(self.find(path)?.1.text()?).text)
     }
 
     /// The keys of all definitions.

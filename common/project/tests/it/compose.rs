@@ -555,3 +555,44 @@ fn values_that_double_forty_times_stay_small() {
 
     assert!(project.unwrap().manifest.len() < 8 << 20);
 }
+
+#[test]
+fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
+    let services = "  db: {image: 'db:${TAG:-latest}', user: '${OWNER:-1}', command: \"serve ${OPTIONS} -c 'echo ${TITLE}'\"}";
+    let existing = Existing {
+        variables: [
+            ("TAG", "15"),
+            ("OWNER", "7"),
+            ("OPTIONS", ""),
+            ("TITLE", ""),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into(),
+        ..Existing::default()
+    };
+    let public = ["none".to_owned()];
+    let options = |existing| ComposeOptions {
+        public: &public,
+        existing,
+        follows_settings: true,
+        ..ComposeOptions::default()
+    };
+    let file = [(".env", "TAG=15\nOWNER=7\nOPTIONS=-a -b\nTITLE=my shop\n")];
+
+    let first = Stack::with(services, &file, options(None)).unwrap();
+    let without_file = Stack::with(services, &[], options(Some(&existing))).unwrap();
+
+    let command = first.image("db").command.as_deref();
+    assert_eq!(command, Some("serve '${OPTIONS[@]}' -c 'echo ${TITLE}'"));
+    let templates = manifest::image_templates(&first.project.manifest);
+    assert_eq!(
+        Vec::from_iter(templates.into_values()),
+        ["db:${TAG:-latest}"]
+    );
+    assert_eq!(first.project.settings.values.len(), 4);
+    assert_eq!(
+        Vec::from_iter(&first.project.settings.plain),
+        ["COMPOSE_FILE", "OWNER", "TAG"]
+    );
+    assert_eq!(without_file.project.manifest, first.project.manifest);
+}

@@ -13,7 +13,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ImageSpec;
-use super::interpolation::{interpolate, names};
+use super::interpolation::{Part, RESULT_MAX_BYTES, WORDS, interpolate, names, parts};
+use crate::launch::{quoted, split};
 
 /// The prefix of the variables that hold the values for commands and files. No process sees them.
 pub const VALUE_PREFIX: &str = "PM_SETTING_";
@@ -97,13 +98,30 @@ pub fn fill_values(template: &str, variables: &BTreeMap<String, String>) -> Stri
     interpolate(template, &value_of).text
 }
 
-/// Fills an argument if it is marked as a template. A value never becomes more than one argument.
+/// Fills an argument if it is marked as a template. Only the value of a reference with [`WORDS`] can become several
+/// arguments, or none.
 #[must_use]
-pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> String {
-    argument.strip_prefix(ARGUMENT_MARKER).map_or_else(
-        || argument.to_owned(),
-        |template| fill_values(template, variables),
-    )
+pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> Vec<String> {
+    let Some(template) = argument.strip_prefix(ARGUMENT_MARKER) else {
+        return vec![argument.to_owned()];
+    };
+    let filled = fill_values(template, variables);
+    if !template.contains(WORDS) || filled.len() > RESULT_MAX_BYTES {
+        return vec![filled];
+    }
+    let line = parts(template).map(|part| match part {
+        Part::Text(text) => quoted(text),
+        Part::Reference { name, modifier } => {
+            let value = fill_values(&format!("${{{name}{modifier}}}"), variables);
+            if modifier.starts_with(WORDS) {
+                value
+            } else {
+                quoted(&value)
+            }
+        }
+    });
+    // A value such as "it's" is one word.
+    split(&line.collect::<String>()).unwrap_or_else(|_| vec![filled])
 }
 
 impl ImageSpec {
@@ -146,5 +164,27 @@ impl ImageSpec {
             templates.insert(format!("{VALUE_PREFIX}{name}"), format!("${name}"));
         }
         templates
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reference_with_the_suffix_is_split_into_words() {
+        let values = [("A", "--title 'my shop' -v"), ("B", "x y"), ("Q", "it's")];
+        let variables = values
+            .map(|(name, value)| (format!("{VALUE_PREFIX}{name}"), value.to_owned()))
+            .into();
+        let fill =
+            |template: &str| fill_argument(&format!("{ARGUMENT_MARKER}{template}"), &variables);
+
+        assert_eq!(fill("${A[@]}"), ["--title", "my shop", "-v"]);
+        assert_eq!(fill("${B}=${B[@]}"), ["x y=x", "y"]);
+        assert_eq!(fill("${UNSET[@]:--a b}"), ["-a", "b"]);
+        assert_eq!(fill("${UNSET[@]}"), [""; 0]);
+        assert_eq!(fill("${Q[@]}"), ["it's"]);
+        assert_eq!(fill("${B}"), ["x y"]);
     }
 }

@@ -1,7 +1,10 @@
 //! Replaces `${NAME}` and its variants, as compose files do.
 
+/// Follows the name in a reference whose value is split into arguments, as in `${OPTIONS[@]}`.
+pub const WORDS: &str = "[@]";
+
 /// The most text to produce: the kernel's limit for one variable.
-const RESULT_MAX_BYTES: usize = 128 << 10;
+pub(super) const RESULT_MAX_BYTES: usize = 128 << 10;
 
 /// The deepest nesting of defaults; real files have three levels.
 const DEPTH_MAX: usize = 16;
@@ -89,7 +92,7 @@ impl Interpolated {
                 {
                     continue;
                 }
-                Part::Reference { name, modifier } => (name, modifier),
+                Part::Reference { name, modifier } => (name, modifier.trim_start_matches(WORDS)),
             };
             let value =
                 value_of(name).filter(|value| !(value.is_empty() && modifier.starts_with(':')));

@@ -228,7 +228,7 @@ impl Plan {
         variables.extend(specification.secrets.variables.clone());
         let arguments = specification.arguments.iter();
         let arguments: Vec<String> = arguments
-            .map(|argument| fill_argument(argument, &variables))
+            .flat_map(|argument| fill_argument(argument, &variables))
             .collect();
         let Some(program) = arguments.first() else {
             let message = "the command is empty";
