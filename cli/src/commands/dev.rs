@@ -18,7 +18,7 @@ use clap::{Args, ValueHint};
 
 use super::agent::stop_applications;
 use super::console;
-use super::deploy::{DeployArguments, DeployOutput, deploy};
+use super::deploy::{DeployOutput, Deployment};
 use crate::configuration::flags::SandboxArguments;
 use crate::connection::Connection;
 use crate::connection::access::{Access, GlobalArguments};
@@ -221,12 +221,9 @@ async fn first_deployment(
     let Some(directory) = &arguments.deploy else {
         return Ok(());
     };
-    let request = DeployArguments {
-        directory: directory.clone(),
-        ..DeployArguments::default()
-    };
+    let deployment = Deployment::of_directory(directory.clone());
     let answered = async {
-        let deployed = deploy(connection, &request).await?;
+        let deployed = deployment.deploy(connection).await?;
         // Workers have no URL. Anything else gets one request, as from a browser.
         let status = match deployed.urls.first() {
             Some(url) => Some(probe::get_status(router, url).await.map_err(|error| {

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use self::answers::Answers;
 use self::catalog::{Catalog, CatalogArguments, Entry};
-use super::deploy::{self, DeployArguments, DeployOutput, Skip};
+use super::deploy::{self, DeployArguments, DeployOutput, Deployment, Skip};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::error::{CommandError, CommandResult, code};
@@ -75,6 +75,9 @@ pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) 
         "urls": deployed.urls,
         "recipe": entry.recipe.id,
         "passwords": answers.generated,
+        "plan": deployed.story.plan,
+        "comparison": deployed.story.comparison,
+        "first_steps": deployed.story.first_steps,
     });
     connection.print(&report, |_| {
         installation.describe(&deployed, &answers, arguments.update)
@@ -199,21 +202,25 @@ impl Installation<'_> {
         let failed = |error: std::io::Error| CommandError::file(self.action, &error);
         let directory = TemporaryDirectory::new().map_err(failed)?;
         std::fs::write(directory.path().join(MANIFEST_FILE), &self.entry.text).map_err(failed)?;
-        answers.store(self).await?;
-        let arguments = DeployArguments {
-            directory: directory.path().to_owned(),
-            alias: Some(self.name.clone()),
-            image: Some(format!("the recipe {}", self.entry.recipe.id.name)),
-            origin: self.entry.origin(),
-            backup: is_update,
-            // An update stops the application, so a script that runs every night must not repeat it.
-            skips: match is_update {
-                true => Skip::SameFiles,
-                false => Skip::Nothing,
+        let deployment = Deployment {
+            arguments: DeployArguments {
+                directory: directory.path().to_owned(),
+                alias: Some(self.name.clone()),
+                backup: is_update,
+                ..DeployArguments::default()
             },
-            ..DeployArguments::default()
+            label: Some(format!("the recipe {}", self.entry.recipe.id.name)),
+            origin: self.entry.origin(),
+            settings: answers.changes.clone(),
+            // An update stops the application, so a script that runs every night must not repeat it.
+            skips: if is_update {
+                Skip::SameFiles
+            } else {
+                Skip::Nothing
+            },
+            ..Deployment::default()
         };
-        deploy::deploy(self.connection, &arguments).await
+        deployment.deploy(self.connection).await
     }
 
     fn describe(&self, deployed: &DeployOutput, answers: &Answers, is_update: bool) -> String {

@@ -213,21 +213,24 @@ fn similar_file(directory: &Path) -> Option<String> {
     names.filter(is_similar).min()
 }
 
+/// A notice about the manifest at `path`, with its place.
+pub(crate) fn notice_item(path: &Path, notice: &Notice) -> PlanItem {
+    let mut item = PlanItem::notice(&notice.message);
+    if !notice.path.is_empty() {
+        (item.line, item.text) = (
+            Some(notice.line),
+            format!("{}: {}", notice.path, notice.message),
+        );
+    }
+    if item.line.is_some() || !path.is_dir() {
+        item.file = Some(path.display().to_string());
+    }
+    item
+}
+
 /// Formats a notice for people.
 pub(crate) fn notice_line(path: &Path, notice: &Notice) -> String {
-    let Notice {
-        line,
-        path: inside,
-        message,
-    } = notice;
-    if inside.is_empty() && path.is_dir() {
-        return format!("notice: {message}");
-    }
-    let path = path.display();
-    if inside.is_empty() {
-        return format!("notice: {path}: {message}");
-    }
-    format!("notice: {path}:{line}: {inside}: {message}")
+    notice_item(path, notice).labeled()
 }
 
 #[cfg(test)]

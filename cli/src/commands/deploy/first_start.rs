@@ -72,7 +72,10 @@ pub(super) async fn retry_on_own_port(
         typed_application(&view)
     ));
     let started = connection.change(&RESTART, view.id, &(), action).await?;
-    follow(connection, started.job, action).await
+    let mut view = follow(connection, started.job, action).await?;
+    // The result is that of the deployment, whose plan the restart does not have.
+    view.story = error.story.clone();
+    Ok(view)
 }
 
 /// The port that a program insists on, or any port if it only needs a network of its own.
@@ -133,7 +136,7 @@ pub(super) async fn check_front_page(
                 .then(|| format!("`pm logs {}` should say why", typed_application(&view)))
         };
         if let Some(advice) = advice.or_else(usual) {
-            connection.inform(&format!("warning: {url} responds with {status}: {advice}"));
+            connection.warn(format!("{url} responds with {status}: {advice}"));
         }
     }
     let missing = fetch(&format!("{url}no-such-page"))
@@ -141,8 +144,7 @@ pub(super) async fn check_front_page(
         .unwrap_or_default()
         .1;
     if project::is_debug_page(&page) || project::is_debug_page(&missing) {
-        connection.inform(&format!(
-            "warning: {url} is in debug mode, which shows its code and settings to every visitor: turn that off in its settings"
+        connection.warn(format!("{url} is in debug mode, which shows its code and settings to every visitor: turn that off in its settings"
         ));
     }
 }

@@ -7,8 +7,7 @@ use common::application::image::{is_reference, repository};
 use common::id::ApplicationName;
 use project::from_image;
 
-use super::{DeployArguments, deploy, find, human};
-use super::{StartedDeployment, await_deployment};
+use super::{DeployArguments, Deployment, StartedDeployment, find, human};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::queue::when_idle;
@@ -106,12 +105,15 @@ pub(super) async fn run(
     let failed = |error: std::io::Error| CommandError::file(&action, &error);
     let temp_dir = TemporaryDirectory::new().map_err(failed)?;
     std::fs::write(temp_dir.path().join(MANIFEST_FILE), manifest).map_err(failed)?;
-    let arguments = DeployArguments {
-        directory: temp_dir.path().to_owned(),
-        image: Some(reference.to_owned()),
-        ..arguments.clone()
+    let deployment = Deployment {
+        arguments: DeployArguments {
+            directory: temp_dir.path().to_owned(),
+            ..arguments.clone()
+        },
+        label: Some(reference.to_owned()),
+        ..Deployment::default()
     };
-    connection.print(&deploy(&connection, &arguments).await?, human)
+    connection.print(&deployment.deploy(&connection).await?, human)
 }
 
 /// Changes the image of an application, and what the flags name.
@@ -153,7 +155,7 @@ async fn update(
             before: Some(before),
         };
         connection.print(
-            &await_deployment(connection, arguments, deployment, &action).await?,
+            &deployment.follow(connection, arguments, &action).await?,
             human,
         )?;
     }

@@ -11,6 +11,7 @@ use common::api::{ApplicationView, workspaces};
 use common::credentials::default_variables;
 use common::id::ApplicationName;
 use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
+use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
 use common::workspace::PREVIEW_OF;
@@ -29,7 +30,11 @@ pub(super) async fn existing(
     action: &str,
 ) -> CommandResult<(Existing, bool)> {
     let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
-    let empty = request(connection, name, Vec::new());
+    let empty = ChangeSettings {
+        workspace: connection.workspace.clone(),
+        application: name.clone(),
+        changes: Vec::new(),
+    };
     // References in variables came with comparisons. A refusal of the empty change also shows that there are any.
     let is_old = view.filter(has_run).is_none()
         && matches!(
@@ -153,44 +158,77 @@ pub(super) fn services(
     })
 }
 
-/// Sets the variables that a new application lacks. One that runs only gets their names: it may not need them.
-pub(super) async fn provide(
+/// The reason why an application cannot start, and the command that helps. None if it lacks no variable.
+fn describe_required(connection: &Connection, manifest: &Manifest) -> Option<(String, String)> {
+    let typed = with_workspace(
+        manifest.checked.spec.application.as_str(),
+        &connection.workspace,
+    );
+    let required = manifest.needs.required.iter();
+    let (names, places): (Vec<&str>, Vec<String>) = required
+        .map(|(name, place)| (&**name, format!("{name} ({place})")))
+        .unzip();
+    let reason = format!("the application cannot start without {}", places.join(", "));
+    (!names.is_empty()).then(|| (reason, format!("`pm env set {typed} {}`", names.join(" "))))
+}
+
+fn is_running(before: Option<&ApplicationView>) -> bool {
+    before.is_some_and(|view| view.current.is_some())
+}
+
+/// The lines of the plan about variables that stay unset. A running application gets none: it may not need them.
+pub(super) fn missing(
+    connection: &Connection,
+    manifest: &Manifest,
+    before: Option<&ApplicationView>,
+) -> Vec<PlanItem> {
+    let typed = with_workspace(
+        manifest.checked.spec.application.as_str(),
+        &connection.workspace,
+    );
+    let mut items = Vec::new();
+    if is_running(before) || connection.review.is_dry_run {
+        let required = describe_required(connection, manifest);
+        items.extend(
+            required.map(|(reason, command)| PlanItem::warning(format!("{reason}: run {command}"))),
+        );
+    }
+    if is_running(before) {
+        let names = manifest.needs.generated.keys();
+        items.extend(names.map(|name| {
+            PlanItem::warning(format!(
+                "{name} is not set: run `pm env set {typed} {name} --generate`"
+            ))
+        }));
+    }
+    if !manifest.settings.missing.is_empty() {
+        let names = Vec::from_iter(manifest.settings.missing.iter().map(String::as_str)).join(" ");
+        items.push(PlanItem::notice(format!(
+            "the compose file uses variables that are not set; `pm env set {typed} {names}` sets them"
+        )));
+    }
+    items
+}
+
+/// The values of the variables that a new application lacks.
+pub(super) fn values(
     connection: &Connection,
     manifest: &Manifest,
     before: Option<&ApplicationView>,
     action: &str,
-) -> CommandResult {
-    let (name, needs) = (&manifest.checked.spec.application, &manifest.needs);
-    let typed = with_workspace(name.as_str(), &connection.workspace);
-    let places: Vec<String> = needs
-        .required
-        .iter()
-        .map(|(name, place)| format!("{name} ({place})"))
-        .collect();
-    let reason = format!("the application cannot start without {}", places.join(", "));
-    let names: Vec<&str> = needs.required.keys().map(String::as_str).collect();
-    let command = format!("`pm env set {typed} {}`", names.join(" "));
-    if before.is_some_and(|view| view.current.is_some()) || connection.review.is_dry_run {
-        if !names.is_empty() {
-            connection.inform(&format!("warning: {reason}: run {command}"));
-        }
-        for name in needs
-            .generated
-            .keys()
-            .filter(|_| !connection.review.is_dry_run)
-        {
-            connection.inform(&format!(
-                "warning: {name} is not set: run `pm env set {typed} {name} --generate`"
-            ));
-        }
-        return Ok(());
+) -> CommandResult<Vec<SettingChange>> {
+    if is_running(before) || connection.review.is_dry_run {
+        return Ok(Vec::new());
     }
-    if !(names.is_empty() || io::stdin().is_terminal() && io::stderr().is_terminal()) {
+    if let Some((reason, command)) = describe_required(connection, manifest)
+        && !(io::stdin().is_terminal() && io::stderr().is_terminal())
+    {
         let next = format!(
             "run {command}, which asks for the values, or set them as NAME=VALUE; then deploy again"
         );
         return Err(CommandError::new(code::VARIABLES_MISSING, action, reason).next(next));
     }
+    let needs = &manifest.needs;
     let mut values = Vec::new();
     for (name, place) in &needs.required {
         connection.progress.clear();
@@ -210,11 +248,7 @@ pub(super) async fn provide(
             value: Some(Secret::new(value)),
         })
     });
-    let request = request(connection, name, changes.collect());
-    if !request.changes.is_empty() {
-        connection.change(&CHANGE, (), &request, action).await?;
-    }
-    Ok(())
+    Ok(changes.collect())
 }
 
 /// Reads a value on the terminal, without an echo if it is a secret.
@@ -226,16 +260,4 @@ pub(crate) fn ask(label: &str, is_secret: bool) -> io::Result<String> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     Ok(line.trim().to_owned())
-}
-
-fn request(
-    connection: &Connection,
-    name: &ApplicationName,
-    changes: Vec<SettingChange>,
-) -> ChangeSettings {
-    ChangeSettings {
-        workspace: connection.workspace.clone(),
-        application: name.clone(),
-        changes,
-    }
 }

@@ -1,5 +1,6 @@
 //! The result of `pm deploy`, for programs and for people.
 
+use common::api::stories::{JobStory, NextStep};
 use common::id::{ApplicationName, JobId, VersionNumber};
 use common::manifest::Notice;
 use common::revision::Revision;
@@ -23,6 +24,30 @@ pub(crate) struct DeployOutput {
     /// The commit that was already current; `None` if something was deployed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unchanged: Option<Revision>,
+    /// The plan and the comparison.
+    #[serde(flatten)]
+    pub(crate) story: JobStory,
+    /// The commands that help now.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) next_steps: Vec<NextStep>,
+}
+
+impl DeployOutput {
+    /// The result for a release that no job has deployed.
+    pub(super) fn new(application: &ApplicationName, version: VersionNumber) -> Self {
+        Self {
+            application: application.clone(),
+            version,
+            job: None,
+            is_finished: true,
+            urls: Vec::new(),
+            notices: Vec::new(),
+            package_notices: Vec::new(),
+            unchanged: None,
+            story: JobStory::default(),
+            next_steps: Vec::new(),
+        }
+    }
 }
 
 pub(super) fn human(deployed: &DeployOutput) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use common::api::applications::Seeds;
 use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
@@ -23,6 +24,9 @@ const FULL_UPLOAD_BYTES: u64 = 128 * 1024;
 /// The largest notices about files that git ignores; smaller ones do not matter.
 const GIT_IGNORED_LISTED: usize = 3;
 
+/// The most entries of a mounted directory that a warning can name.
+const SEED_ENTRIES_MAX: usize = 50;
+
 /// The most notices about rules of a site; the site's log has all of them.
 const FORBIDDEN_LISTED: usize = 10;
 
@@ -30,6 +34,7 @@ const FORBIDDEN_LISTED: usize = 10;
 pub(super) struct Package {
     pub(super) reference: PackageReference,
     pub(super) notices: Vec<String>,
+    pub(super) seeds: Seeds,
     file: TemporaryFile,
 }
 
@@ -44,11 +49,11 @@ impl Package {
         let progress = &connection.progress;
         progress.spin("packing");
         let source = directory.to_owned();
-        let has_manifest = !manifest.is_recognized();
+        let is_recognized = manifest.is_recognized();
         let mounted = mounted_paths(&manifest.checked.spec);
         let needed = mounted.clone();
         let (contents, git_ignored) = blocking(action, move || {
-            let contents = list(&source, (!has_manifest).then_some(needed))?;
+            let contents = list(&source, is_recognized.then_some(needed))?;
             let git_ignored = contents.git_ignored();
             Ok((contents, git_ignored))
         })
@@ -59,7 +64,12 @@ impl Package {
         })?;
         progress.begin_bytes("packing", contents.bytes());
         let (target, position) = (file.path(), progress.position());
-        let packed = blocking(action, move || contents.pack(&target, &position)).await?;
+        let seeded = manifest.settings.seeds.clone();
+        let (packed, seeds) = blocking(action, move || {
+            Ok((contents.pack(&target, &position)?, seeds(&contents, seeded)))
+        })
+        .await?;
+        let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
         progress.clear();
 
         let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
@@ -70,7 +80,7 @@ impl Package {
                 .take(GIT_IGNORED_LISTED)
                 .map(ignored_notice),
         );
-        if !has_manifest {
+        if is_recognized {
             let changed = revision::listed_files(
                 directory,
                 &["--modified", "--ignored", "--exclude-standard"],
@@ -89,6 +99,7 @@ impl Package {
         Ok(Self {
             reference: packed.reference,
             notices,
+            seeds,
             file,
         })
     }
@@ -133,6 +144,14 @@ impl Package {
         connection.progress.clear();
         is_uploaded
     }
+}
+
+fn seeds(contents: &Contents, directories: BTreeSet<String>) -> io::Result<Seeds> {
+    let each = directories.into_iter().map(|directory| {
+        let entries = contents.fingerprints(Path::new(&directory), SEED_ENTRIES_MAX)?;
+        Ok((directory, entries))
+    });
+    each.collect()
 }
 
 /// The files of the source that images need. The first files of a volume are often ignored on purpose.

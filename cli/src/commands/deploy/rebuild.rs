@@ -3,9 +3,7 @@
 use common::api::applications::{REBUILD, RebuildRequest};
 use common::id::ApplicationName;
 
-use super::{
-    DeployArguments, StartedDeployment, await_deployment, deploy_action, human, read_manifest,
-};
+use super::{DeployArguments, StartedDeployment, human, read_manifest};
 use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::connection::queue::when_idle;
@@ -39,18 +37,13 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
         (started, _) => started?,
     };
     connection.inform("building the source of the current release again; no files are sent");
-    let deployed = await_deployment(
-        connection,
-        arguments,
-        StartedDeployment {
-            is_recognized: false,
-            application: &name,
-            started: &started,
-            before: Some(&before),
-        },
-        &action,
-    )
-    .await?;
+    let started = StartedDeployment {
+        is_recognized: false,
+        application: &name,
+        started: &started,
+        before: Some(&before),
+    };
+    let deployed = started.follow(connection, arguments, &action).await?;
     connection.print(&deployed, human)
 }
 
@@ -63,11 +56,6 @@ fn application(arguments: &DeployArguments) -> CommandResult<ApplicationName> {
     let named = argument.and_then(|argument| ApplicationName::parse(argument).ok());
     match arguments.name.clone().or(named) {
         Some(name) => Ok(name),
-        None => Ok(
-            read_manifest(arguments, &deploy_action(&arguments.directory))?
-                .checked
-                .spec
-                .application,
-        ),
+        None => Ok(read_manifest(arguments)?.checked.spec.application),
     }
 }

@@ -5,15 +5,26 @@ use common::api::{ApplicationView, runtimes};
 use common::id::ApplicationName;
 use project::{Approach, ComposeOptions, Existing};
 
-use super::{DeployArguments, deploy_action, find, needs};
+use super::source::deploy_action;
+use super::{DeployArguments, find, needs};
 use crate::commands::definitions;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::{self, Manifest};
 use crate::projects::recognition::{self, ApproachArguments, RecognitionOptions};
 
-pub(super) fn read_manifest(arguments: &DeployArguments, action: &str) -> CommandResult<Manifest> {
+/// The kind of deployments that a cluster takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClusterSupport {
+    /// Every node takes settings together with a deployment, and fills images and commands from them.
+    Current,
+    /// Some node has not been upgraded yet.
+    Older,
+}
+
+pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manifest> {
     let directory = &arguments.directory;
+    let action = &*deploy_action(directory);
     if directory.is_file() {
         let reason = format!("{} is a file", directory.display());
         return Err(CommandError::new(code::FILE, action, reason)
@@ -72,6 +83,7 @@ pub(super) async fn fit_runtimes(
     connection: &Connection,
     arguments: &DeployArguments,
     manifest: Manifest,
+    support: ClusterSupport,
 ) -> CommandResult<Manifest> {
     if !manifest.is_recognized() {
         return Ok(manifest);
@@ -93,6 +105,7 @@ pub(super) async fn fit_runtimes(
             existing: Some(existing).filter(|_| is_planned),
             compose: ComposeOptions {
                 existing: Some(existing),
+                follows_settings: support == ClusterSupport::Current,
                 ..flags.options().compose
             },
         };
@@ -140,19 +153,5 @@ fn approach_of(application: Option<&ApplicationView>) -> Approach {
         Approach::LanguageWithPort
     } else {
         Approach::Language
-    }
-}
-
-/// Prints what was concluded from the project's files, and the notices about the manifest.
-pub(super) fn print_detected(connection: &Connection, manifest: &Manifest) {
-    if manifest.is_recognized() {
-        let line = "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):";
-        connection.inform(line);
-    }
-    for reason in &manifest.plan {
-        connection.inform(&format!("  {reason}"));
-    }
-    for notice in &manifest.checked.notices {
-        connection.inform(&manifest::notice_line(&manifest.path, notice));
     }
 }

@@ -1,29 +1,80 @@
-//! Starts a deployment when it is its turn, and uploads the package if necessary.
+//! Has a deployment confirmed, uploads its package if necessary, and starts it when it is its turn.
 
-use common::api::ProblemCode;
-use common::api::{DeployRequest, JobStarted};
-use common::id::ApplicationName;
+use common::api::applications::DEPLOY;
+use common::api::{DeployRequest, JobStarted, ProblemCode};
+use common::digest::Digest;
 
 use super::package::Package;
-use super::{DeployArguments, Skip};
-use crate::connection::queue::when_idle;
+use super::plan::Plan;
+use super::recognition::ClusterSupport;
+use super::{Deployment, Skip, find, settings};
+use crate::connection::queue::{wait_for, when_idle};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 
 /// The request that starts a deployment.
 pub(super) struct Start<'a> {
     pub(super) connection: &'a Connection,
-    pub(super) arguments: &'a DeployArguments,
+    pub(super) deployment: &'a Deployment,
+    pub(super) plan: &'a Plan,
     pub(super) package: &'a Package,
-    pub(super) application: &'a ApplicationName,
-    pub(super) action: &'a str,
 }
 
 impl Start<'_> {
+    /// Starts the deployment that the user has seen. If the application changes in between, they see it again.
+    pub(super) async fn confirm_and_send(
+        &self,
+        mut request: DeployRequest,
+    ) -> CommandResult<JobStarted> {
+        if self.plan.support == ClusterSupport::Older {
+            settings::store_separately(self.connection, self.plan).await?;
+        }
+        loop {
+            request.confirms = None;
+            request.confirms = when_idle(self.connection, self.plan.application(), async || {
+                self.confirm(&request).await
+            })
+            .await?;
+            match self.send(&request).await {
+                Err(error) if error.code == ProblemCode::ComparisonStale => {
+                    self.connection
+                        .inform("the application has changed since that comparison");
+                }
+                started => return started,
+            }
+        }
+    }
+
+    /// Shows the comparison. Returns its ID if a person was there to read it.
+    async fn confirm(&self, request: &DeployRequest) -> CommandResult<Option<Digest>> {
+        let (connection, name, action) =
+            (self.connection, self.plan.application(), &self.plan.action);
+        if !connection.shows_comparisons() {
+            return Ok(None);
+        }
+        // The comparison is with what the running job leaves.
+        while !connection.review.is_dry_run
+            && let Some(job) = find(connection, name).await?.and_then(|view| view.job)
+        {
+            wait_for(connection, name, job).await?;
+        }
+        let dry_run = connection
+            .compare(&DEPLOY, (), request, action)
+            .await?
+            .unwrap_or_default();
+        if connection.review.is_dry_run {
+            let decisions = dry_run.plan.iter().skip(request.project.plan.len());
+            decisions.for_each(|item| connection.progress.item(item));
+        }
+        connection.ask_for_consent(&dry_run, action)?;
+        let is_confirmed = connection.asks() && self.plan.support == ClusterSupport::Current;
+        Ok(is_confirmed.then_some(dry_run.id).flatten())
+    }
+
     /// Starts the deployment, and uploads the package first if the cluster does not have it.
     ///
     /// Trying this before the upload saves a request: after a mistake elsewhere, the package is usually known.
-    pub(super) async fn send(&self, request: &DeployRequest) -> CommandResult<JobStarted> {
+    async fn send(&self, request: &DeployRequest) -> CommandResult<JobStarted> {
         let answer = self.send_once(request).await?;
         let needs_v3 = request.origin.is_some()
             || !request.suggested_keep.is_empty()
@@ -34,7 +85,7 @@ impl Start<'_> {
             for service in &request.suggested_services {
                 self.connection.inform(&format!(
                     "notice: this cluster is too old to add databases by itself; if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
-                    self.application, service.name, service.plugin
+                    self.plan.application(), service.name, service.plugin
                 ));
             }
             let older = DeployRequest {
@@ -48,12 +99,14 @@ impl Start<'_> {
             };
             return Box::pin(self.send(&older)).await;
         }
-        let failed = self.connection.failed(self.action);
+        let failed = self.connection.failed(&self.plan.action);
         match answer {
             Err(error) if is_unknown_package(&error) => {
-                let uploading = self
-                    .package
-                    .upload(self.connection, self.application, self.action);
+                let uploading = self.package.upload(
+                    self.connection,
+                    self.plan.application(),
+                    &self.plan.action,
+                );
                 uploading.await?;
                 self.send_once(request).await?.map_err(failed)
             }
@@ -74,23 +127,25 @@ impl Start<'_> {
                 Err(error) if is_unknown_field(&error) || is_unknown_package(&error) => {
                     Ok(Err(error))
                 }
-                result => result.map(Ok).map_err(self.connection.failed(self.action)),
+                result => result
+                    .map(Ok)
+                    .map_err(self.connection.failed(&self.plan.action)),
             }
         };
-        when_idle(self.connection, self.application, attempt).await
+        when_idle(self.connection, self.plan.application(), attempt).await
     }
 
     /// Refuses a deployment if the commit that it follows is no longer current, or if its own commit already is.
     async fn check_current(&self, request: &DeployRequest) -> CommandResult {
-        let follows = &self.arguments.follows;
-        let skips_current = self.arguments.skips == Skip::SameCommit;
+        let follows = &self.deployment.follows;
+        let skips_current = self.deployment.skips == Skip::SameCommit;
         if follows.is_none() && !skips_current {
             return Ok(());
         }
         let (client, workspace) = (&self.connection.client, &self.connection.workspace);
-        let name = Some(self.application.as_str());
+        let name = Some(self.plan.application().as_str());
         let known = client.applications(Some(workspace), name).await;
-        let known = known.map_err(self.connection.failed(self.action))?;
+        let known = known.map_err(self.connection.failed(&self.plan.action))?;
         let mut versions = known.into_iter().flat_map(|one| one.versions);
         let current = versions.find(|version| version.is_current);
         let Some(revision) = current.and_then(|version| version.revision) else {
@@ -98,10 +153,16 @@ impl Start<'_> {
         };
         if skips_current && request.revision.as_ref() == Some(&revision) {
             let reason = "the commit is already current";
-            return Err(CommandError::new(code::UNCHANGED, self.action, reason));
+            return Err(CommandError::new(
+                code::UNCHANGED,
+                &self.plan.action,
+                reason,
+            ));
         }
         match follows {
-            Some(expected) if revision.commit != *expected => Err(superseded_error(self.action)),
+            Some(expected) if revision.commit != *expected => {
+                Err(superseded_error(&self.plan.action))
+            }
             Some(_) | None => Ok(()),
         }
     }

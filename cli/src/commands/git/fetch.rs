@@ -9,7 +9,7 @@ use common::repository::{FetchError, FetchResult, FetchTask, Fetched};
 use common::revision::Revision;
 
 use super::failed;
-use crate::commands::deploy::{self, DeployArguments, DeployOutput};
+use crate::commands::deploy::{DeployOutput, Deployment};
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandResult;
 use crate::projects::revision;
@@ -63,8 +63,8 @@ async fn fetch_and_deploy(
     reporter
         .report(Progress::Begun, "It is being deployed.", None)
         .await;
-    let deployed = match DeployArguments::for_folder(application, &mut source, &request.folder) {
-        Ok(arguments) => deploy::deploy_source(&source, &arguments, global).await,
+    let deployed = match Deployment::of_folder(application, &mut source, &request.folder) {
+        Ok(deployment) => deployment.connect_and_deploy(global).await,
         Err(error) => Err(error),
     };
     match &deployed {
@@ -96,13 +96,11 @@ pub(super) async fn plan(
         ));
     }
     let mut source = fetch(&request, "enter the credentials under “Private repository”")?;
-    let arguments = DeployArguments {
-        assume_command,
-        ..DeployArguments::for_folder(application, &mut source, &request.folder)?
-    };
+    let mut deployment = Deployment::of_folder(application, &mut source, &request.folder)?;
+    deployment.arguments.assume_command = assume_command;
     let mut global = global.clone();
     global.review.is_dry_run = true;
-    deploy::run_source(&source, &arguments, &global).await
+    deployment.run(&global).await
 }
 
 /// Fetches the repository of a task. `next` is the advice if it refuses access.

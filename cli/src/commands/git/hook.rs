@@ -11,7 +11,7 @@ use super::receiver::{
     APPLICATION, BRANCH, CURRENT, FOLDER, PUSH_OPTIONS, REPOSITORY, UNKNOWN, UNKNOWN_DESCRIPTION,
 };
 use super::{BRANCHES, capture_stdout, failed};
-use crate::commands::deploy::{self, DeployArguments, superseded_error};
+use crate::commands::deploy::{Deployment, superseded_error};
 use crate::connection::access::GlobalArguments;
 use crate::error::CommandResult;
 use crate::projects::source::{Repository, Source};
@@ -63,12 +63,12 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
         manifest: push_option("manifest="),
     }
     .or(folder);
-    let arguments = DeployArguments {
+    let deployment = Deployment {
         // Of two simultaneous pushes, the second does not know about the first.
         follows: std::env::var(CURRENT).ok().filter(|_| !is_replacing()),
-        ..DeployArguments::for_folder(&application, &mut source, &folder)?
+        ..Deployment::of_folder(&application, &mut source, &folder)?
     };
-    deploy::run_source(&source, &arguments, global).await
+    deployment.run(global).await
 }
 
 fn check_branch(name: &str, action: &str) -> CommandResult {

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
 use common::api::ApplicationView;
-use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter};
+use common::api::settings::{LIST, SettingChange, SettingFilter};
 use common::recipe::RecipeQuestion;
 use common::secret::{Secret, SecretFormat};
 
 use super::Installation;
 use crate::commands::deploy::ask;
-use crate::connection::follow::follow;
 use crate::error::{CommandError, CommandResult, code};
 
 /// The format of generated passwords: 142 bits, without characters that forms refuse.
@@ -19,7 +18,8 @@ const PASSWORD: SecretFormat = SecretFormat::Alphanumeric(24);
 /// The answers for one application.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
-    changes: Vec<SettingChange>,
+    /// The new settings.
+    pub(super) changes: Vec<SettingChange>,
     /// All answers that are not passwords.
     pub(super) visible: BTreeMap<String, String>,
     /// The passwords that were generated.
@@ -121,28 +121,6 @@ impl Answers {
             is_secret: question.is_password,
         });
         true
-    }
-
-    /// Sets the new answers.
-    pub(super) async fn store(&self, installation: &Installation<'_>) -> CommandResult {
-        let Installation {
-            connection,
-            name,
-            action,
-            ..
-        } = *installation;
-        if self.changes.is_empty() || connection.review.is_dry_run {
-            return Ok(());
-        }
-        let request = ChangeSettings {
-            workspace: connection.workspace.clone(),
-            application: name.clone(),
-            changes: self.changes.clone(),
-        };
-        match connection.change(&CHANGE, (), &request, action).await?.job {
-            Some(started) => follow(connection, started.job, action).await.map(drop),
-            None => Ok(()),
-        }
     }
 }
 

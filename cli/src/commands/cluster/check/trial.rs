@@ -7,7 +7,7 @@ use common::api::applications::DELETE;
 use common::api::network::TRIAL_APPLICATION;
 use serde_json::json;
 
-use crate::commands::deploy::{self, DeployArguments};
+use crate::commands::deploy::Deployment;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::{CommandError, CommandResult};
@@ -51,11 +51,8 @@ impl Trial {
         ] {
             fs::write(directory.path().join(name), text).map_err(failed)?;
         }
-        let arguments = DeployArguments {
-            directory: directory.path().to_owned(),
-            ..DeployArguments::default()
-        };
-        let deployed = deploy::deploy(&connection.silent(), &arguments).await?;
+        let deployment = Deployment::of_directory(directory.path().to_owned());
+        let deployed = deployment.deploy(&connection.silent()).await?;
         let versions = connection
             .application(&deployed.application)
             .await?

@@ -1,0 +1,106 @@
+//! Follows a deployment that has started, and checks its result.
+
+use common::api::{ApplicationView, JobStarted};
+use common::application::{image, keep};
+use common::id::ApplicationName;
+use common::plan::PlanItem;
+use common::suggestions::{SERVICES_KEY, SETTINGS_KEY};
+use common::workspace::HOSTNAMES_KEY;
+
+use super::{DeployArguments, DeployOutput, first_start, requests};
+use crate::connection::Connection;
+use crate::connection::follow::follow;
+use crate::error::CommandResult;
+use crate::older_clusters::hint_at_old_cluster;
+use crate::terminal::suggestion::with_workspace;
+
+/// The topics of the cluster's own decisions. Its other notices are about the manifest, and have been printed.
+const DECISIONS: [&str; 5] = [
+    SERVICES_KEY,
+    SETTINGS_KEY,
+    image::NOTICE_KEY,
+    HOSTNAMES_KEY,
+    keep::KEY,
+];
+
+/// A deployment that has started, and the application as it was before.
+#[derive(Clone, Copy)]
+pub(super) struct StartedDeployment<'a> {
+    pub(super) application: &'a ApplicationName,
+    pub(super) started: &'a JobStarted,
+    pub(super) before: Option<&'a ApplicationView>,
+    /// True if its manifest was concluded from the project.
+    pub(super) is_recognized: bool,
+}
+
+impl StartedDeployment<'_> {
+    /// Follows it to its end, unless it is detached.
+    pub(super) async fn follow(
+        self,
+        connection: &Connection,
+        arguments: &DeployArguments,
+        action: &str,
+    ) -> CommandResult<DeployOutput> {
+        let Self {
+            application,
+            started,
+            before,
+            is_recognized,
+        } = self;
+        for notice in started
+            .notices
+            .iter()
+            .filter(|notice| DECISIONS.contains(&notice.path.as_str()))
+        {
+            connection.progress.item(&PlanItem::notice(&notice.message));
+        }
+        let (release, job) = (started.version, started.job);
+        connection.inform(&format!(
+            "deploying release {release} of `{application}` (job {job})"
+        ));
+        if arguments.detach {
+            // The deployment has begun, so it is no error if its story cannot be read.
+            let story = connection.client.job(job).await.map(|view| view.story);
+            return Ok(DeployOutput {
+                job: Some(job),
+                is_finished: false,
+                story: story.unwrap_or_default(),
+                ..DeployOutput::new(application, release)
+            });
+        }
+        let is_first =
+            before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
+        let followed = match follow(connection, job, action).await {
+            Err(error) if is_first && is_recognized => {
+                first_start::retry_on_own_port(connection, application, error).await
+            }
+            followed => followed,
+        };
+        let view = match followed.map_err(hint_at_old_cluster) {
+            Ok(view) => view,
+            Err(error) => return Err(first_start::explain(connection, application, error).await),
+        };
+        if view.job.is_safe_update() {
+            let typed = with_workspace(application.as_str(), &connection.workspace);
+            connection.inform(&format!(
+                "the data from before the update is the newest set in `pm service show {typed}`"
+            ));
+        } else if arguments.backup && !is_first {
+            connection
+                .warn("nothing was backed up: the application has no database or files of its own");
+        }
+        if is_first && is_recognized {
+            first_start::check_front_page(connection, application, &view.urls).await;
+        }
+        if !arguments.no_promote {
+            requests::report_requests(connection, &view.job, before).await;
+        }
+        Ok(DeployOutput {
+            job: Some(view.job.id),
+            urls: view.urls,
+            story: view.story,
+            next_steps: view.next_steps,
+            ..DeployOutput::new(application, view.job.version_number)
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! The plan of a deployment: the manifest for this cluster, what was concluded on the way, and the settings that go with
+//! it. Making it changes nothing.
+
+use common::api::applications::{ProjectFacts, SuggestedService};
+use common::api::cluster::PROTOCOL;
+use common::api::settings::SettingChange;
+use common::api::{ApplicationView, DeployRequest, NoQuery};
+use common::id::ApplicationName;
+use common::origin::Origin;
+use common::plan::PlanItem;
+use common::protocol::Feature;
+use project::without_suggestions;
+
+use super::package::Package;
+use super::recognition::{ClusterSupport, fit_runtimes};
+use super::{Deployment, Skip, needs, settings};
+use crate::connection::Connection;
+use crate::error::CommandResult;
+use crate::projects::manifest::{Manifest, notice_item};
+use crate::projects::origin::Project;
+
+/// The decisions of `pm` about a deployment.
+pub(super) struct Plan {
+    pub(super) manifest: Manifest,
+    /// The application as it was; none before its first deployment.
+    pub(super) before: Option<ApplicationView>,
+    /// Completes "could not …".
+    pub(super) action: String,
+    /// The lines that have been printed.
+    pub(super) items: Vec<PlanItem>,
+    pub(super) support: ClusterSupport,
+    /// The answers to questions, and the generated secrets.
+    pub(super) settings: Vec<SettingChange>,
+    origin: Option<Origin>,
+}
+
+impl Plan {
+    /// Makes the plan, prints it, and asks for the values that only the user knows.
+    pub(super) async fn make(
+        connection: &Connection,
+        deployment: &Deployment,
+        manifest: Manifest,
+    ) -> CommandResult<Self> {
+        let (arguments, name) = (
+            &deployment.arguments,
+            manifest.checked.spec.application.clone(),
+        );
+        let directory = &arguments.directory;
+        let label = deployment
+            .label
+            .clone()
+            .unwrap_or_else(|| directory.display().to_string());
+        let action = format!(
+            "deploy `{name}` from {label} to workspace `{}`",
+            connection.workspace
+        );
+        let support = cluster_support(connection, &action).await?;
+        let manifest = fit_runtimes(connection, arguments, manifest, support).await?;
+        // It does not exist before its first deployment.
+        let before = connection.application(&name).await.ok();
+        let items = items_of(connection, &manifest, before.as_ref());
+        if manifest.is_recognized() {
+            connection.inform("no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):");
+        }
+        items.iter().for_each(|item| connection.progress.item(item));
+
+        let project = Project {
+            directory,
+            named: deployment.named.as_ref().unwrap_or(directory),
+        };
+        // Without a manifest, the application has the name of its directory, which another project may share.
+        if manifest.is_recognized() && arguments.name.is_none() {
+            project.check(connection, &name, &action).await?;
+        }
+        // A project with a manifest may be built in a new directory each time.
+        let origin = project
+            .origin()
+            .filter(|origin| manifest.is_recognized() || !matches!(origin, Origin::Path { .. }));
+        let answers = needs::values(connection, &manifest, before.as_ref(), &action)?;
+        Ok(Self {
+            settings: [deployment.settings.clone(), answers].concat(),
+            origin: deployment.origin.clone().or(origin),
+            manifest,
+            before,
+            action,
+            items,
+            support,
+        })
+    }
+
+    pub(super) const fn application(&self) -> &ApplicationName {
+        &self.manifest.checked.spec.application
+    }
+
+    /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
+    pub(super) fn request(
+        &self,
+        connection: &Connection,
+        deployment: &Deployment,
+        package: &Package,
+    ) -> DeployRequest {
+        let (manifest, arguments) = (&self.manifest, &deployment.arguments);
+        let mut request = DeployRequest {
+            workspace: connection.workspace.clone(),
+            manifest: manifest.text.clone(),
+            suggested_keep: Vec::new(),
+            suggested_services: Vec::new(),
+            clean: arguments.clean,
+            backup: arguments.backup,
+            unless_unchanged: deployment.skips == Skip::SameFiles,
+            source: package.reference.digest.clone(),
+            promote: !arguments.no_promote,
+            revision: deployment.revision(),
+            origin: self.origin.clone(),
+            project: ProjectFacts::default(),
+            confirms: None,
+        };
+        if manifest.is_recognized() {
+            let spec = &manifest.checked.spec;
+            let databases = spec
+                .services
+                .iter()
+                .filter(|service| !service.is_directory());
+            request.manifest = without_suggestions(&manifest.text);
+            request.suggested_keep.clone_from(&spec.keep);
+            request.suggested_services = databases.map(SuggestedService::from).collect();
+        }
+        if self.support == ClusterSupport::Current {
+            let of_package = package.notices.iter().map(PlanItem::notice);
+            request.project = ProjectFacts {
+                plan: self.items.iter().cloned().chain(of_package).collect(),
+                settings: self.settings.clone(),
+                imports: settings::imports(manifest),
+                seeds: package.seeds.clone(),
+            };
+        }
+        request
+    }
+}
+
+async fn cluster_support(connection: &Connection, action: &str) -> CommandResult<ClusterSupport> {
+    match connection.client.get(&PROTOCOL, (), &NoQuery {}).await {
+        Ok(view) if view.protocol.supports(Feature::Deployments) => Ok(ClusterSupport::Current),
+        // Older pacemakers lack the endpoint.
+        Err(error) if error.status() != Some(404) => Err(connection.failed(action)(error)),
+        Ok(_) | Err(_) => Ok(ClusterSupport::Older),
+    }
+}
+
+/// The conclusions about a project, or the notices about its manifest, and the variables that it lacks.
+fn items_of(
+    connection: &Connection,
+    manifest: &Manifest,
+    before: Option<&ApplicationView>,
+) -> Vec<PlanItem> {
+    let notices = manifest.checked.notices.iter();
+    let of_file = notices.filter(|notice| !manifest.is_recognized() || !notice.path.is_empty());
+    let of_file = of_file.map(|notice| notice_item(&manifest.path, notice));
+    let missing = needs::missing(connection, manifest, before);
+    manifest
+        .plan
+        .iter()
+        .cloned()
+        .chain(of_file)
+        .chain(missing)
+        .collect()
+}

@@ -1,0 +1,106 @@
+//! Opens the source of a deployment: a directory, an archive, a repository, or a pushed commit.
+
+use std::path::{Path, PathBuf};
+
+use common::id::ApplicationName;
+use common::repository::ProjectFolder;
+use common::revision::Revision;
+
+use super::{DeployArguments, Deployment, Skip};
+use crate::error::CommandResult;
+use crate::projects::revision;
+use crate::projects::source::Source;
+use crate::terminal::value::STANDARD_STREAM;
+
+/// Completes "could not …" before the application's name is known.
+pub(super) fn deploy_action(directory: &Path) -> String {
+    format!("deploy {}", directory.display())
+}
+
+/// Fetches or unpacks what the arguments name.
+pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Deployment)> {
+    let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
+    // `Source::open` refuses these flags for anything but a repository.
+    let mut source =
+        if arguments.directory == Path::new(STANDARD_STREAM) && branch.or(commit).is_none() {
+            Source::from_stdin(arguments.name.as_ref())?
+        } else {
+            Source::open(&arguments.directory, branch, commit)?
+        };
+    let top = source.directory.clone();
+    source.enter(&ProjectFolder {
+        directory: arguments.dir.clone(),
+        manifest: None,
+    })?;
+    // The manifest may be in the fetched repository or archive.
+    if let Some(path) = &arguments.manifest
+        && top != arguments.directory
+    {
+        let mut candidates = [&source.directory, &top]
+            .into_iter()
+            .map(|base| base.join(path));
+        arguments.manifest = candidates
+            .find(|file| file.is_file())
+            .or_else(|| Some(path.clone()));
+    }
+    let deployment = Deployment::of_source(&source, arguments)?;
+    Ok((source, deployment))
+}
+
+impl Deployment {
+    /// The deployment of a directory, without any flags.
+    pub(crate) fn of_directory(directory: PathBuf) -> Self {
+        Self {
+            arguments: DeployArguments {
+                directory,
+                ..DeployArguments::default()
+            },
+            ..Self::default()
+        }
+    }
+
+    /// The deployment of a pushed commit. Narrows its source to the application's folder.
+    pub(crate) fn of_folder(
+        application: &ApplicationName,
+        source: &mut Source,
+        folder: &ProjectFolder,
+    ) -> CommandResult<Self> {
+        let top = source.directory.clone();
+        let arguments = DeployArguments {
+            name: Some(application.clone()),
+            manifest: source.enter(folder)?,
+            ..DeployArguments::default()
+        };
+        let mut deployment = Self::of_source(source, arguments)?;
+        deployment.top = Some(top);
+        if !folder.is_default() {
+            deployment.skips = Skip::SameFiles;
+        }
+        Ok(deployment)
+    }
+
+    fn of_source(source: &Source, mut arguments: DeployArguments) -> CommandResult<Self> {
+        source.check_links(&deploy_action(&source.directory))?;
+        let is_plain = arguments.manifest.is_none()
+            && arguments.dir.is_none()
+            && !arguments.clean
+            && arguments.approach.chosen().is_none();
+        Ok(Self {
+            named: Some(std::mem::replace(
+                &mut arguments.directory,
+                source.directory.clone(),
+            )),
+            skips: if source.is_repository && is_plain {
+                Skip::SameCommit
+            } else {
+                Skip::Nothing
+            },
+            arguments,
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn revision(&self) -> Option<Revision> {
+        revision::detect(self.top.as_ref().unwrap_or(&self.arguments.directory))
+    }
+}
