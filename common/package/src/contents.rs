@@ -4,8 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CString, OsStr, OsString};
-use std::io::Read as _;
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
@@ -90,17 +89,17 @@ pub(super) enum EntryKind {
 }
 
 /// The CRC-32 of the names and contents of a directory's entries.
-fn fingerprint(directory: &Path, entries: &[Entry]) -> std::io::Result<u32> {
-    let mut sum = flate2::CrcWriter::new(std::io::sink());
+fn fingerprint(directory: &Path, entries: &[Entry]) -> io::Result<u32> {
+    let mut sum = flate2::CrcWriter::new(io::sink());
     for entry in entries {
         let path = directory.join(&entry.name);
         sum.write_all(entry.name.as_encoded_bytes())?;
         match &entry.kind {
             EntryKind::Directory { entries, .. } => {
-                sum.write_all(&fingerprint(&path, entries)?.to_le_bytes())?
+                sum.write_all(&fingerprint(&path, entries)?.to_le_bytes())?;
             }
             EntryKind::File { .. } => {
-                std::io::copy(&mut std::fs::File::open(path)?, &mut sum).map(drop)?
+                io::copy(&mut fs::File::open(path)?, &mut sum)?;
             }
             EntryKind::Link { target, .. } => sum.write_all(target.as_bytes())?,
         }
@@ -156,11 +155,7 @@ impl Contents {
     ///
     /// # Errors
     /// If a file cannot be read.
-    pub fn fingerprints(
-        &self,
-        directory: &Path,
-        most: usize,
-    ) -> std::io::Result<BTreeMap<String, u32>> {
+    pub fn fingerprints(&self, directory: &Path, most: usize) -> io::Result<BTreeMap<String, u32>> {
         let mut entries = &self.entries[..];
         for name in directory.iter().filter(|name| *name != ".") {
             entries = match entries

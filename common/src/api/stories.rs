@@ -84,7 +84,7 @@ mod tests {
         story.shorten();
 
         assert!(story.is_shortened && story.plan.len() < STORY_MAX_BYTES / ITEM_BYTES);
-        assert_eq!(story.plan[0].line, Some(1));
+        assert_eq!(story.plan.first().unwrap().line, Some(1));
         assert_eq!(
             story.plan.last().unwrap().labeled(),
             "warning: KEY is not set"

@@ -34,7 +34,7 @@ ENTRYPOINT ["/httpd", "-f", "-h", "/www"]
 "#;
 
 /// A cluster for which the registry stands in for Docker Hub.
-async fn cluster() -> Result<(DevProcess, Registry)> {
+pub(crate) async fn cluster() -> Result<(DevProcess, Registry)> {
     let registry = Registry::start().await?;
     let dev = DevProcess::start().await?;
     let refused = dev
@@ -443,6 +443,8 @@ async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_n
     let unset = ["env", "unset", "stack", "ADMIN_PASSWORD"];
     let refused = dev.pm(&unset).await?.failure()?.stderr;
     assert!(refused.contains("requires a value"), "{refused}");
+    // The same value needs no release, but it is no longer that of the file.
+    pm(&dev, "env set stack WORD=hello").await?;
     let again = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?;
     let notices = again.success()?.stderr;
     assert!(notices.contains("stay as they are: WORD;"), "{notices}");

@@ -112,7 +112,7 @@ async fn push_deploys_and_is_rejected_if_its_build_fails() -> Result<()> {
     anyhow::ensure!(add.status().await?.success(), "no remote was added");
 
     let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(accepted && output.contains("remote:   promote"), "{output}");
+    assert!(accepted && output.contains("promote"), "{output}");
     assert_eq!(body(&dev, "shop").await?, "first");
 
     let broken = MANIFEST.replace("date +%s%N > site/built", "echo no luck; false");

@@ -83,7 +83,8 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
 
 async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
     api.catch_up().await;
-    let reports = api.reports().await?;
+    // Without a leader, the request that follows waits for one, or fails with the better message.
+    let reports = api.reports().await.unwrap_or_default();
     let protocol = api.read(|state| state.common_protocol(&reports));
     Ok(ProtocolView { protocol })
 }

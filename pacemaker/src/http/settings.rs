@@ -234,19 +234,8 @@ async fn change(
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set))
     });
-    let unused = api.read(|state| {
-        let version = find(state, &request.workspace, &request.application)?.current_or_newest()?;
-        let has_images = version.spec.images().next().is_some();
-        let templates = has_images
-            .then(|| image_templates(&version.manifest))
-            .into_iter()
-            .flat_map(BTreeMap::into_values);
-        let of_images: Vec<String> = templates.flat_map(|template| names(&template)).collect();
-        let names = set
-            .iter()
-            .filter(|name| version.ignores_setting(name) && !of_images.contains(&name.to_string()));
-        Some(names.cloned().collect())
-    });
+    let unused =
+        api.read(|state| unused(find(state, &request.workspace, &request.application)?, &set));
     let (job, is_changed) = match outcome {
         Outcome::Done => (None, settings() != before),
         outcome => (Some(job_started(&outcome, Vec::new())?), true),
@@ -262,6 +251,22 @@ async fn change(
             Vec::new()
         },
     })
+}
+
+/// The names that neither a process nor the name of an image uses.
+fn unused(application: &Application, set: &[VariableName]) -> Option<Vec<VariableName>> {
+    let version = application.current_or_newest()?;
+    let mut unused: Vec<_> = set
+        .iter()
+        .filter(|name| version.ignores_setting(name))
+        .cloned()
+        .collect();
+    if !unused.is_empty() {
+        let templates = image_templates(&version.manifest).into_values();
+        let of_images: Vec<String> = templates.flat_map(|template| names(&template)).collect();
+        unused.retain(|name| !of_images.contains(&name.to_string()));
+    }
+    Some(unused)
 }
 
 /// Proposes a change of settings. If they name another image, the release gets that too.

@@ -234,6 +234,7 @@ mod tests {
                 command: Box::new(workspace(number)),
                 fingerprint: None,
                 by: None,
+                story: None,
             })
         };
         let first = proposer.propose(once(1)).await.unwrap();

@@ -97,9 +97,8 @@ impl LogCommand for RecordPages {
                 change.state.typed(id)
             );
             let failure = Failure {
-                code: FailureCode::Unhealthy,
-                message,
                 output_tail: response.output_tail.clone(),
+                ..Failure::new(FailureCode::Unhealthy, message)
             };
             change.end_and_undo(
                 self.job,

@@ -177,7 +177,7 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         unless_unchanged: false,
         backup: false,
         suggested_services: Vec::new(),
-        project: common::api::applications::ProjectFacts::default(),
+        project: applications::ProjectFacts::default(),
         confirms: None,
     };
     let started = client.deploy(&request, name).await.unwrap();
