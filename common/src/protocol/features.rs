@@ -161,7 +161,7 @@ features! {
     5 => [
         FailureFields: "the fields of failures",
         UpdateSets: "remembering the backups from before updates",
-        ScrubWithServers: "running private images while a preview is scrubbed",
+        PrivateServers: "running private images while a preview is scrubbed or workers are stopped",
         RevealedVariables: "`pm env get`",
         JobStories: "the plans and comparisons of jobs",
         Deployments: "deployments with settings, which are stored together",

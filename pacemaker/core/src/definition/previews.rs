@@ -101,14 +101,14 @@ impl State {
     }
 
     /// True for a private server, such as a database, that the scrubbing command of a preview may need now.
-    pub(crate) fn serves_scrub(
+    pub(super) fn serves_scrub(
         &self,
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> bool {
         application.stopped == Some(Stopped::Unscrubbed)
-            && self.supports(Feature::ScrubWithServers)
+            && self.supports(Feature::PrivateServers)
             && self.running_job(application).and_then(JobRecord::step) == Some(StepName::Release)
             && application.is_private_server(version, spec)
     }

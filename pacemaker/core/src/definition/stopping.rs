@@ -7,8 +7,9 @@ use common::job::{JobKind, StepName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use super::update::is_background;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::applications::{Application, VersionTarget};
+use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -92,6 +93,20 @@ impl Application {
 }
 
 impl State {
+    /// True for a private image, such as a database, without which the rest of a stopped application cannot run.
+    pub(crate) fn runs_although_stopped(
+        &self,
+        application: &Application,
+        version: &Version,
+        spec: &InstanceTypeSpec,
+    ) -> bool {
+        let is_needed = application.stopped == Some(Stopped::Background)
+            && self.supports(Feature::PrivateServers)
+            && spec.runtime.image().is_some()
+            && !is_background(version, spec);
+        is_needed || self.serves_scrub(application, version, spec)
+    }
+
     /// The sentence about a stopped application.
     pub(crate) fn describe_stopped(&self, application: &Application) -> Option<String> {
         let typed = self.typed(application.id);

@@ -92,7 +92,7 @@ impl Application {
 }
 
 /// True for a worker that the release does not need in order to start. It could do what no backup undoes.
-fn is_background(version: &Version, spec: &InstanceTypeSpec) -> bool {
+pub(super) fn is_background(version: &Version, spec: &InstanceTypeSpec) -> bool {
     let mut types = version.spec.instance_types.iter();
     let image = spec.runtime.image();
     spec.standalone

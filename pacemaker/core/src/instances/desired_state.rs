@@ -113,7 +113,7 @@ impl State {
             VersionGoal::Running
                 if application.is_held
                     || application.has_stopped(spec)
-                        && !self.serves_scrub(application, version, spec)
+                        && !self.runs_although_stopped(application, version, spec)
                     || application.waits_for_update(version, spec)
                     || application.is_missing_data(version)
                     || application.must_stop(version) =>
