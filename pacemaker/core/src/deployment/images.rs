@@ -9,6 +9,7 @@ use common::application::image::{
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::InstanceTypeName;
 use common::manifest::{image_templates, with_image};
+use common::secret::is_secret_name;
 
 use super::draft::Draft;
 use super::{CodeSource, DeploymentError, OpenSecret};
@@ -211,6 +212,12 @@ impl ImageSettings {
         template: &str,
         open: OpenSecret<'_>,
     ) -> Result<String, Rejection> {
+        // Viewers see the image. Other names may be secrets only because `.env` was imported as a whole.
+        if let Some(name) = names(template).iter().find(|name| is_secret_name(name)) {
+            return Err(invalid(format!(
+                "the image of `{of}` cannot refer to {name}, because its name would show that secret"
+            )));
+        }
         let filled = interpolate(template, &|name| match self.0.get(name)? {
             Value::Plain(text) => Some(text.clone()),
             Value::Secret(sealed) => open(name, sealed),

@@ -85,11 +85,14 @@ impl Draft<'_> {
                 own.name == suggested.name
                     || service::server(kind).is_some_and(|server| server.shared == plugin)
             });
-        let has_setting = application.settings().iter().any(|(_, name, _)| {
-            let template = suggested.env.get(name);
+        let has_setting = self.wanted.variables.keys().any(|key| {
+            let name = key.split_once('/').map_or(key.as_str(), |(_, name)| name);
+            let mut env = suggested.env.iter();
+            let template =
+                env.find_map(|(own, template)| (own.as_str() == name).then_some(template));
             template.is_some_and(|template| {
                 template.contains("{hostname}") || template.contains("{url}")
-            }) || default_variables(plugin).any(|usual| usual == name.as_str())
+            }) || default_variables(plugin).any(|usual| usual == name)
         });
         !has_service && !has_setting
     }

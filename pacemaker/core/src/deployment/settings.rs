@@ -1,7 +1,9 @@
 //! The settings that come with a deployment: those that it sets, and those that follow the project's `.env` files.
 
+use common::application::image::interpolation::names;
 use common::digest::Digest;
 use common::id::InstanceTypeName;
+use common::manifest::image_templates;
 use common::settings::{SETTINGS_MAX, VariableName};
 use common::suggestions::SETTINGS_KEY;
 
@@ -57,7 +59,7 @@ impl Draft<'_> {
             if self.follows_file(import, &value) {
                 self.imported.insert(key.clone(), Some(digest_of(&value)));
                 self.wanted.variables.insert(key, value);
-            } else if current != Some(&value) {
+            } else if !current.is_some_and(|current| self.has_text_of(import, current)) {
                 ignored.push(key);
             }
         }
@@ -74,11 +76,21 @@ impl Draft<'_> {
         if !ignored.is_empty() {
             let (keys, typed) = (ignored.join(" "), self.typed());
             let text = format!(
-                "`.env` differs from settings that commands have decided, which stay as they are: {keys}; `pm env set {typed} NAME` changes one"
+                "`.env` differs from settings that do not follow it, which stay as they are: {keys}; `pm env set {typed} NAME` changes one"
             );
             self.notice(SETTINGS_KEY, text);
         }
         settings_of(&self.wanted.variables).map(drop)
+    }
+
+    fn has_text_of(&self, import: &NewSetting, current: &Value) -> bool {
+        match current {
+            Value::Secret(sealed) => *sealed == import.sealed,
+            Value::Plain(text) => {
+                (self.surroundings.open)(import.name.as_str(), &import.sealed).as_ref()
+                    == Some(text)
+            }
+        }
     }
 
     /// True if a setting is new, or still has the value that it got from a file.
@@ -88,9 +100,40 @@ impl Draft<'_> {
             (Some(imported), Some(current)) => *imported == Some(digest_of(current)),
             (Some(_), None) => false,
             // An older `pm` may have imported it, without a record.
-            (None, Some(current)) => current == value,
-            (None, None) => !self.would_hide_command(import),
+            (None, Some(current)) => current == value || self.was_written_into_image(import),
+            (None, None) => !self.would_hide_command(import) && !self.would_hide_shared(import),
         }
+    }
+
+    /// True if an image takes this setting from now on. Until now it had the file's value, so the setting may be stale,
+    /// and would downgrade a database.
+    fn was_written_into_image(&self, import: &NewSetting) -> bool {
+        let is_named_in = |manifest: &str| {
+            let templates = image_templates(manifest);
+            templates
+                .values()
+                .flat_map(|template| names(template))
+                .any(|name| name == import.key())
+        };
+        let current = self.application.current_version();
+        import.plain.is_some()
+            && is_named_in(&self.manifest)
+            && current.is_some_and(|current| !is_named_in(&current.manifest))
+    }
+
+    /// True if a running application gets this variable from its workspace or from a service.
+    fn would_hide_shared(&self, import: &NewSetting) -> bool {
+        let (state, application) = (self.state, &self.application);
+        application.current_version().is_some_and(|current| {
+            let workspace = state.home_workspace(application);
+            workspace.is_some_and(|workspace| workspace.variables.contains_key(&import.name))
+                || state
+                    .secrets_from_workspace(application, &current.spec)
+                    .contains_key(&import.name)
+                || state
+                    .service_variables(application, Some(current))
+                    .contains_key(import.name.as_str())
+        })
     }
 
     /// True if a value for one type would override one that a command has set for all, and that this type gets.

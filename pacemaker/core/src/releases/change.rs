@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::job::JobKind;
 use common::protocol::Feature;
-use common::settings::{Settings, VariableName};
+use common::settings::{SETTINGS_MAX, Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
 use super::required::missing_settings;
@@ -69,13 +69,17 @@ impl LogCommand for ChangeSettings {
             return Ok(Outcome::Done);
         };
         let id = application.id;
+        // Only compose projects have imports. Those of an older `pm` have no record.
+        let is_tracked = state.supports(Feature::Deployments)
+            && application.current_or_newest().is_some_and(|version| {
+                !version.imported.is_empty() || version.spec.images().next().is_some()
+            });
         if settings == *application.settings() {
             let latest = application
                 .current_or_newest()
-                .filter(|version| !version.imported.is_empty());
-            if let Some(version) = latest
-                .map(|version| version.number)
-                .and_then(|number| change.version(id, number))
+                .map(|version| version.number);
+            if is_tracked
+                && let Some(version) = latest.and_then(|number| change.version(id, number))
             {
                 self.take_over(version);
             }
@@ -90,7 +94,9 @@ impl LogCommand for ChangeSettings {
             } else if let Some(application) = change.application(id) {
                 for version in application.versions.values_mut() {
                     version.settings = settings.clone();
-                    self.take_over(version);
+                    if is_tracked {
+                        self.take_over(version);
+                    }
                 }
                 application.settings = settings;
             }
@@ -104,7 +110,9 @@ impl LogCommand for ChangeSettings {
             retreat: None,
             ..version.clone()
         };
-        self.take_over(&mut version);
+        if is_tracked {
+            self.take_over(&mut version);
+        }
         let steps = with_release(&version, &switching_steps());
         change.redeploy(id, &version, JobKind::Promote, &steps)
     }
@@ -144,10 +152,10 @@ impl ChangeSettings {
     fn take_over(&self, version: &mut Version) {
         for (of, changes) in &self.changes {
             for name in changes.keys() {
-                version
-                    .imported
-                    .entry(setting_key(of.as_ref(), name))
-                    .and_modify(|digest| *digest = None);
+                let key = setting_key(of.as_ref(), name);
+                if version.imported.len() < SETTINGS_MAX || version.imported.contains_key(&key) {
+                    version.imported.insert(key, None);
+                }
             }
         }
     }
