@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
+use common::api::comparison::Part;
 use common::api::jobs::{ABORT, APPEND_LOG, LIST, LOG, VIEW};
 use common::api::{
     AppendQuery, JobFilter, JobLogQuery, LOG_END, LOG_OFFSET, WATCH_SECONDS, WatchQuery,
@@ -95,6 +96,15 @@ async fn view(
                 Scope::Application(view.job.application),
             ) {
                 (view.story.plan, view.story.first_steps) = Default::default();
+                let hidden = [
+                    Part::Override,
+                    Part::Repository,
+                    Part::LogDrain,
+                    Part::Channel,
+                ];
+                view.story
+                    .comparison
+                    .retain(|effect| !hidden.contains(&effect.part));
             }
             Ok(Some(view))
         })
