@@ -37,14 +37,14 @@ pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) 
         "deploy `{}` of workspace `{}` to workspace `{}`",
         application.name, connection.workspace, arguments.to
     );
-    let request = CopyRequest {
+    let request = |confirms| CopyRequest {
         workspace: arguments.to.clone(),
         with_settings: false,
-        confirms: None,
+        confirms,
     };
     let send = async || {
         target
-            .change(&COPY, application.id, &request, &action)
+            .redeploy(&COPY, application.id, &request, &action)
             .await
     };
     let started = when_idle(&target, &arguments.application, send).await?;

@@ -4,14 +4,19 @@ use std::io::{self, IsTerminal as _};
 
 use common::api::ProblemCode;
 use common::api::comparison::{Difference, DryRun};
-use common::api::{Endpoint, Form, Names, NoQuery};
+use common::api::{Endpoint, Form, JobStarted, Json, Names, NoQuery};
+use common::digest::Digest;
+use common::id::ApplicationId;
 use common::plan::{PlanItem, PlanItemKind};
 use host::printable;
 use serde::Serialize;
 
-use super::Connection;
+use super::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
+
+/// The reason why a comparison is shown again.
+pub(crate) const STALE: &str = "the application has changed since that comparison";
 
 /// The flags `--dry-run` and `--yes`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,19 +53,49 @@ impl Connection {
         }
     }
 
-    /// Shows the effects of a change, and fails if it must not be made. Scripts are not asked.
+    /// Shows the effects of a change, and fails if it must not be made. Scripts are not asked. Returns the ID of the
+    /// comparison if a person was there to read it.
     pub(crate) async fn confirm<P: Names, B: Form<Value: Serialize + Sync>, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
         names: P,
         body: &B::Value,
         action: &str,
-    ) -> CommandResult {
-        if self.review.is_dry_run || endpoint.is_compared && self.shows_comparisons() {
-            let dry_run = self.compare(endpoint, names, body, action).await?;
-            self.ask_for_consent(&dry_run.unwrap_or_default(), action)?;
+    ) -> CommandResult<Option<Digest>> {
+        if !(self.review.is_dry_run || endpoint.is_compared && self.shows_comparisons()) {
+            return Ok(None);
         }
-        Ok(())
+        let dry_run = self
+            .compare(endpoint, names, body, action)
+            .await?
+            .unwrap_or_default();
+        self.ask_for_consent(&dry_run, action)?;
+        Ok(self.asks().then_some(dry_run.id).flatten())
+    }
+
+    /// Deploys an application's code again. `request` makes the body that confirms a comparison. If that is stale, the
+    /// user sees the new one.
+    pub(crate) async fn redeploy<B: Form<Value: Serialize + Sync>>(
+        &self,
+        endpoint: &Endpoint<ApplicationId, NoQuery, B, Json<JobStarted>>,
+        application: ApplicationId,
+        request: impl Fn(Option<Digest>) -> B::Value,
+        action: &str,
+    ) -> CommandResult<JobStarted> {
+        loop {
+            let confirms = self
+                .confirm(endpoint, application, &request(None), action)
+                .await?;
+            let (body, key) = (request(confirms), idempotency_key()?);
+            let started = self
+                .client
+                .change(endpoint, application, &body, Some(&key))
+                .await;
+            match started.map_err(self.failed(action)) {
+                Err(error) if error.code == ProblemCode::ComparisonStale => self.inform(STALE),
+                started => return started,
+            }
+        }
     }
 
     /// True if a person is asked before a risky change.

@@ -14,16 +14,16 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     let connection = &Connection::to_workspace(global).await?;
     let action = format!("build `{name}` again");
     let before = connection.application(&name).await?;
-    let request = RebuildRequest {
+    let request = |confirms| RebuildRequest {
         clean: arguments.clean,
         pull: arguments.pull,
         backup: arguments.backup,
         promote: !arguments.no_promote,
-        confirms: None,
+        confirms,
     };
     let send = async || {
         connection
-            .change(&REBUILD, before.id, &request, &action)
+            .redeploy(&REBUILD, before.id, &request, &action)
             .await
     };
     let started = when_idle(connection, &name, send).await;

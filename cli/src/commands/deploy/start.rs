@@ -9,6 +9,7 @@ use super::plan::Plan;
 use super::recognition::ClusterSupport;
 use super::{Deployment, Skip, find, settings};
 use crate::connection::queue::{wait_for, when_idle};
+use crate::connection::review::STALE;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 
@@ -37,8 +38,7 @@ impl Start<'_> {
             .await?;
             match self.send(&request).await {
                 Err(error) if error.code == ProblemCode::ComparisonStale => {
-                    self.connection
-                        .inform("the application has changed since that comparison");
+                    self.connection.inform(STALE);
                 }
                 started => return started,
             }
