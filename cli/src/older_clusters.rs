@@ -1,6 +1,6 @@
-//! Reads the sentences of older nodes, which have no fields for these facts. Nothing else in this crate reads our
-//! own sentences, and released ones never change.
+//! Reads the sentences of older nodes, which have no fields for these facts. Released sentences never change.
 
+use common::api::ApplicationView;
 use common::api::network::NetworkView;
 use common::id::NodeId;
 use common::instance::FailureFields;
@@ -24,6 +24,13 @@ pub(crate) fn firewall_failure(view: &NetworkView, node: NodeId) -> Option<Strin
         .iter()
         .find(|problem| problem.contains(&subject))?;
     Some(problem.split_once(" are open: ")?.1.to_owned())
+}
+
+/// True if maintenance is on.
+pub(crate) fn is_in_maintenance(view: &ApplicationView) -> bool {
+    view.routing
+        .iter()
+        .any(|line| line.starts_with("maintenance is on"))
 }
 
 /// The fields of a failed start.

@@ -17,6 +17,7 @@ use super::install::describe_updates;
 use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
+use crate::older_clusters;
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::suggestion::{typed_application, with_workspace};
 
@@ -79,11 +80,13 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
 
 /// The line about maintenance, during which visitors do not reach the running instances.
 fn maintenance(view: &ApplicationView) -> Option<String> {
-    let line = view
-        .routing
-        .iter()
-        .find(|line| line.starts_with("maintenance is on"))?;
-    Some(format!("{}: {}\n", view.name, printable(line)))
+    (view.is_in_maintenance || older_clusters::is_in_maintenance(view)).then(|| {
+        format!(
+            "{}: maintenance is on: `pm route maintenance off {}` ends it\n",
+            view.name,
+            typed_application(view)
+        )
+    })
 }
 
 /// The line for an application that is not simply running. It is not a column, because scripts read the table.
@@ -478,6 +481,7 @@ mod tests {
             origins: Vec::new(),
             keep: Vec::new(),
             routing: Vec::new(),
+            is_in_maintenance: false,
             weight: None,
             stopped: None,
             condition: None,

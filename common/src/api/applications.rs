@@ -323,6 +323,9 @@ pub struct ApplicationView {
     /// Sentences about TCP ports, maintenance, weights, and paths that lead nowhere.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routing: Vec<String>,
+    /// True while maintenance is on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_maintenance: bool,
     /// The versions, newest first.
     pub versions: Vec<VersionView>,
     /// The job in progress.

@@ -84,6 +84,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         keep: Vec::new(),
         expires: None,
         routing: Vec::new(),
+        is_in_maintenance: false,
         weight: None,
         stopped: None,
         condition: None,

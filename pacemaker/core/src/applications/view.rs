@@ -76,6 +76,7 @@ impl State {
                 percent: trial.percent,
             }),
             routing: self.describe_routing(application),
+            is_in_maintenance: application.rules.maintenance.is_some(),
             versions: application
                 .versions
                 .values()
