@@ -1,5 +1,6 @@
 //! Operations on the definition of an application, and the comparisons that they show.
 
+mod compose;
 mod driver;
 mod every_feature;
 

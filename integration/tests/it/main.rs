@@ -41,6 +41,8 @@ mod demand;
 #[cfg(test)]
 mod deploy;
 #[cfg(test)]
+mod deployment_results;
+#[cfg(test)]
 mod disk_space;
 #[cfg(test)]
 mod failures;

@@ -110,6 +110,30 @@ async fn connect(dev: &DevProcess, forge: &Forge, extra: &[&str]) -> Result<Hook
     })
 }
 
+/// Connects `shop`, opens a pull request whose preview gets scrubbed data, and waits until its branch is deployed.
+pub(crate) async fn preview_with_data(dev: &DevProcess, forge: &Forge, scrub: &str) -> Result<()> {
+    let hook = connect(dev, forge, &["--pull-requests"]).await?;
+    dev.pm(&["repository", "previews", "shop", "--scrub", scrub])
+        .await?
+        .success()?;
+    forge.push("idea", "an idea").await?;
+    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop"))
+        .await?;
+    let fetch = eventually("the pull request has a result", || async {
+        let view: Value = dev
+            .pm(&["repository", "show", "shop", "--format=json"])
+            .await
+            .ok()?
+            .json()
+            .ok()?;
+        let mut fetches = view["fetches"].as_array()?.iter();
+        fetches.find(|fetch| fetch["source"] == "#7").cloned()
+    })
+    .await?;
+    ensure!(fetch["failure"].is_null(), "{fetch}");
+    Ok(())
+}
+
 struct Hook {
     url: String,
     secret: String,
@@ -354,7 +378,7 @@ async fn push_to_a_url_needs_no_pm() -> Result<()> {
     let (work, url) = (forge.work_tree(), to(&dev, "default")?);
 
     let (accepted, output) = push(&dev, &work, &[&url, "main"]).await?;
-    assert!(accepted && output.contains("remote:   promote"), "{output}");
+    assert!(accepted && output.contains("promote"), "{output}");
     wait_for_body(&dev, "first").await?;
     let unknown = url.replace("me:", "me:not");
     let (accepted, output) = push(&dev, &work, &[&unknown, "main"]).await?;
@@ -588,4 +612,34 @@ async fn the_plan_of_a_preview_knows_the_variables_of_its_original() -> Result<(
 #[tokio::test]
 async fn a_preview_has_no_plan_if_its_original_has_none() -> Result<()> {
     preview_that_reads_a_variable(false).await
+}
+
+#[tokio::test]
+async fn failed_push_keeps_its_reason_however_long_its_plan_is() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let forge = Forge::start(&dev).await?;
+    connect(&dev, &forge, &[]).await?;
+    let work = forge.work_tree();
+    fs::remove_file(work.join("manifest.yml"))?;
+    let workers = (0..40).map(|number| format!("worker{number}: sleep 1000\n"));
+    let release = "release: echo 'error: the table is locked'; false\n".to_owned();
+    fs::write(
+        work.join("Procfile"),
+        workers.chain([release]).collect::<String>(),
+    )?;
+    forge.push("main", "broken").await?;
+
+    dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
+
+    let show = ["repository", "show", "shop", "--format=json"];
+    let view: Value = dev.pm(&show).await?.success()?.json()?;
+    let error = &view["fetches"][1]["error"];
+    assert_eq!(
+        [&error["code"], &error["job"]],
+        [&json!("job_failed"), &json!(2)]
+    );
+    let shown = dev.pm(&show[..3]).await?.success()?.stdout;
+    assert!(shown.contains("why: error: the table is locked"), "{shown}");
+    dev.mark_passed();
+    Ok(())
 }

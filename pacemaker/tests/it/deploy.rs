@@ -1,15 +1,16 @@
 //! Deployments through the API, with a node that obeys.
 
-use common::api::applications::ROLLBACK;
+use common::api::applications::{DEPLOY, ProjectFacts, ROLLBACK};
 use common::api::certificates::{AuthorityRequest, FOR_ROUTERS, NewAuthority, SET_AUTHORITY};
 use common::api::routes::TABLE;
 use common::api::settings::{CHANGE, ChangeSettings, SettingChange};
 use common::api::why::EXPLAIN;
-use common::api::{DeployRequest, ReasonQuery, WatchQuery};
+use common::api::{DeployRequest, ProblemCode, ReasonQuery, WatchQuery};
 use common::assignment::{Assignment, PackageReference};
 use common::digest::Digest;
 use common::id::{Generation, WorkspaceStub};
 use common::job::{Job, JobState};
+use common::plan::PlanItem;
 use common::secret::{MASK, Secret};
 use pacemaker_client::Client;
 
@@ -148,19 +149,8 @@ async fn invalid_manifest_is_rejected_with_its_errors() {
     let source = upload(&client, b"source").await;
 
     let request = DeployRequest {
-        workspace: WorkspaceStub::parse("default").unwrap(),
         manifest: "manifest: {format: 1}\napplication: {nane: hello}\n".to_owned(),
-        source,
-        promote: true,
-        revision: None,
-        origin: None,
-        suggested_keep: Vec::new(),
-        clean: false,
-        unless_unchanged: false,
-        backup: false,
-        suggested_services: Vec::new(),
-        project: common::api::applications::ProjectFacts::default(),
-        confirms: None,
+        ..request_for(source)
     };
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
@@ -175,21 +165,7 @@ async fn source_that_was_never_uploaded_is_refused() {
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
 
-    let request = DeployRequest {
-        workspace: WorkspaceStub::parse("default").unwrap(),
-        manifest: MANIFEST.to_owned(),
-        source: Digest::of(b"never"),
-        promote: true,
-        revision: None,
-        origin: None,
-        suggested_keep: Vec::new(),
-        clean: false,
-        unless_unchanged: false,
-        backup: false,
-        suggested_services: Vec::new(),
-        project: common::api::applications::ProjectFacts::default(),
-        confirms: None,
-    };
+    let request = request_for(Digest::of(b"never"));
     let error = client.deploy(&request, "key-1").await.unwrap_err();
 
     assert_eq!(error.problem().unwrap().code, "package_not_found");
@@ -200,21 +176,7 @@ async fn same_idempotency_key_deploys_once() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
-    let request = DeployRequest {
-        workspace: WorkspaceStub::parse("default").unwrap(),
-        manifest: MANIFEST.to_owned(),
-        source: upload(&client, b"source").await,
-        promote: true,
-        revision: None,
-        origin: None,
-        suggested_keep: Vec::new(),
-        clean: false,
-        unless_unchanged: false,
-        backup: false,
-        suggested_services: Vec::new(),
-        project: common::api::applications::ProjectFacts::default(),
-        confirms: None,
-    };
+    let request = request_for(upload(&client, b"source").await);
 
     let once = client.deploy(&request, "the same key").await.unwrap();
     let again = client.deploy(&request, "the same key").await.unwrap();
@@ -228,6 +190,74 @@ async fn same_idempotency_key_deploys_once() {
         wait_for_job(&client, once.job).await.state,
         JobState::Succeeded
     );
+}
+
+#[tokio::test]
+async fn confirmed_deployment_is_refused_once_its_comparison_is_stale_and_its_job_keeps_the_story()
+{
+    let (_directory, pacemaker) = fresh().await;
+    let client = pacemaker.administrator();
+    let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
+    let mut request = request_for(upload(&client, b"second").await);
+    request.project.plan = vec![PlanItem::conclusion(
+        "Procfile:1",
+        "runs `serve --key=swordfish-42`",
+    )];
+    request.project.imports.push(SettingChange {
+        name: "API_KEY".parse().unwrap(),
+        instance_type: None,
+        value: Some(Secret::new("swordfish-42".to_owned())),
+        is_secret: true,
+    });
+    let dry_run = async |request: &DeployRequest| {
+        client.dry_run(&DEPLOY, DEPLOY.path, request).await.unwrap()
+    };
+    request.confirms = dry_run(&request).await.id;
+    deploy(&client, b"first").await;
+
+    let stale = client.deploy(&request, "key").await.unwrap_err();
+    let fresh = dry_run(&request).await;
+    request.confirms = fresh.id;
+    let started = client.deploy(&request, "key").await.unwrap();
+    wait_for_job(&client, started.job).await;
+    let repeated = client.deploy(&request, "key").await.unwrap();
+
+    assert_eq!(stale.problem().unwrap().code, ProblemCode::ComparisonStale);
+    assert_eq!((started.version.0, repeated.job), (2, started.job));
+    let story = client.job(started.job).await.unwrap().story;
+    assert_eq!(
+        (&story.plan, &story.comparison),
+        (&fresh.plan, &fresh.comparison)
+    );
+    assert_eq!(
+        story.plan[0].to_string(),
+        format!("Procfile:1: runs `serve --key={MASK}`")
+    );
+    assert!(
+        story
+            .comparison
+            .iter()
+            .any(|effect| effect.name == "API_KEY")
+    );
+}
+
+/// The plain request to deploy [`MANIFEST`].
+pub(crate) fn request_for(source: Digest) -> DeployRequest {
+    DeployRequest {
+        workspace: WorkspaceStub::parse("default").unwrap(),
+        manifest: MANIFEST.to_owned(),
+        source,
+        promote: true,
+        revision: None,
+        origin: None,
+        suggested_keep: Vec::new(),
+        clean: false,
+        unless_unchanged: false,
+        backup: false,
+        suggested_services: Vec::new(),
+        project: ProjectFacts::default(),
+        confirms: None,
+    }
 }
 
 pub(crate) async fn upload(client: &Client, content: &[u8]) -> Digest {
@@ -245,21 +275,7 @@ pub(crate) async fn upload(client: &Client, content: &[u8]) -> Digest {
 }
 
 pub(crate) async fn start_deploy(client: &Client, content: &[u8]) -> common::id::JobId {
-    let request = DeployRequest {
-        workspace: WorkspaceStub::parse("default").unwrap(),
-        manifest: MANIFEST.to_owned(),
-        source: upload(client, content).await,
-        promote: true,
-        revision: None,
-        origin: None,
-        suggested_keep: Vec::new(),
-        clean: false,
-        unless_unchanged: false,
-        backup: false,
-        suggested_services: Vec::new(),
-        project: common::api::applications::ProjectFacts::default(),
-        confirms: None,
-    };
+    let request = request_for(upload(client, content).await);
     let key = Digest::of(content).to_string();
     client.deploy(&request, &key).await.unwrap().job
 }

@@ -7,9 +7,11 @@ use serde_json::{Value, json};
 use super::driver::{Driver, Interface};
 use crate::databases::{POSTGRES, servers};
 use crate::notifications::Receivers;
-use crate::support::is_alive;
+use crate::repositories::{Forge, preview_with_data};
+use crate::support::{is_alive, pm_line};
 
-const DOMAIN: &str = "shop.test";
+pub(super) const DOMAIN: &str = "shop.test";
+pub(super) const PREVIEW: &str = "web.shop.shop-pr-7.localhost";
 const REFERENCE: &str = "${{services.db.url}}";
 /// All secrets of this test contain `hidden`.
 const PASSWORD: &str = "hidden-password";
@@ -48,6 +50,9 @@ async fn operate(interface: Interface) -> Result<()> {
 
     override_and_restart_one_type(&shop).await?;
     roll_back(&shop, &source).await?;
+    if interface == Interface::Cli {
+        preview(&shop, &source).await?;
+    }
     stop_and_start(&shop).await?;
     export_and_apply(&shop).await?;
     publish(&shop, &live).await?;
@@ -78,7 +83,10 @@ async fn create(shop: &Driver<'_>) -> Result<TestApp> {
     Ok(source)
 }
 
-async fn add_rules_and_receivers(shop: &Driver<'_>, receivers: &Receivers) -> Result<()> {
+pub(super) async fn add_rules_and_receivers(
+    shop: &Driver<'_>,
+    receivers: &Receivers,
+) -> Result<()> {
     let (id, url) = (shop.view().await?.id, format!("{}/hidden", receivers.http));
     let add_domain = format!("PUT /v1/SHOP/domains/{DOMAIN}");
     for (line, request, body) in [
@@ -114,7 +122,7 @@ async fn add_rules_and_receivers(shop: &Driver<'_>, receivers: &Receivers) -> Re
 }
 
 /// The response to a visitor with the password, once the application answers.
-async fn visit(shop: &Driver<'_>, host: &str, path: &str) -> Result<Value> {
+pub(super) async fn visit(shop: &Driver<'_>, host: &str, path: &str) -> Result<Value> {
     let url = format!("http://{}{path}", shop.dev.router()?);
     eventually(&format!("{host}{path} answers"), || async {
         let request = shop.http.get(&url).header("host", host);
@@ -129,7 +137,7 @@ async fn visit(shop: &Driver<'_>, host: &str, path: &str) -> Result<Value> {
 }
 
 /// The process of an instance type, once it runs.
-async fn pid(shop: &Driver<'_>, name: &str) -> Result<u32> {
+pub(super) async fn pid(shop: &Driver<'_>, name: &str) -> Result<u32> {
     eventually(&format!("`{name}` runs"), || async {
         let view = shop.view().await.ok()?;
         let current = view.versions.iter().find(|one| one.is_current)?;
@@ -192,6 +200,30 @@ async fn roll_back(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
     let state = visit(shop, DOMAIN, "/state").await?;
     assert_eq!([&state["code"], &state["token"]], ["one", "hidden-third"]);
     Ok(())
+}
+
+async fn preview(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
+    visit(shop, DOMAIN, "/write").await?;
+    let forge = Forge::start(shop.dev).await?;
+    source.file("code.txt", "one")?;
+    for name in ["manifest.yml", "shop.py", "code.txt"] {
+        std::fs::copy(source.path().join(name), forge.work_tree().join(name))?;
+    }
+    forge.push("main", "the shop").await?;
+
+    preview_with_data(shop.dev, &forge, "printf scrubbed > uploads/photo").await?;
+
+    let state = visit(shop, PREVIEW, "/state").await?;
+    assert_eq!([&state["order"], &state["kept"]], ["42", "scrubbed"]);
+    end_previews(shop).await
+}
+
+/// Disconnects the repository, which a published copy would not have.
+pub(super) async fn end_previews(shop: &Driver<'_>) -> Result<()> {
+    pm_line(shop.dev, "repository previews shop --no-data").await?;
+    pm_line(shop.dev, "repository disconnect shop")
+        .await
+        .map(drop)
 }
 
 async fn stop_and_start(shop: &Driver<'_>) -> Result<()> {

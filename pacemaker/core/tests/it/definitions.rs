@@ -3,6 +3,7 @@
 //! Every application here is called `hello`, so its workspace identifies it. `requests` derives commands as the API
 //! does, and this file plays the leader's part in their jobs.
 
+mod deployments;
 mod differences;
 mod documents;
 mod generators;
@@ -20,12 +21,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::comparison::Difference;
 use common::assignment::service_credentials;
-use common::id::{ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, WorkspaceStub};
+use common::id::{
+    ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, PluginName, WorkspaceStub,
+};
 use common::job::JobState;
+use common::manifest::runtime::IMAGE;
+use common::node::Role;
 use common::time::Span;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
-    Command, CreateWorkspace, Outcome, RecordBackup, RecordServices, Rejection,
+    Command, CreateWorkspace, Outcome, RecordBackup, RecordServices, RegisterNode, Rejection,
 };
 use pacemaker_core::definition::Baseline;
 use pacemaker_core::records::applications::Application;
@@ -33,6 +38,7 @@ use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::services::DueBackup;
 
+use crate::generators::node;
 use crate::world::{Behaviour, World};
 
 const DEFAULT: &str = "default";
@@ -70,11 +76,41 @@ instances:
     )
 }
 
+/// A manifest whose types `web` and `worker` run images. The setting `TAG` chooses that of the worker.
+fn image_manifest(web_tag: u64) -> String {
+    format!(
+        "manifest: {{format: 1}}
+application: {{name: hello}}
+instances:
+  - name: web
+    port: 80
+    runtime: {{plugin: {IMAGE}, version: 1, parameters: {{image: 'web:{web_tag}'}}}}
+  - name: worker
+    standalone: true
+    runtime: {{plugin: {IMAGE}, version: 1, parameters: {{image: 'work:1', image_template: 'work:${{TAG:-1}}'}}}}
+"
+    )
+}
+
 /// A cluster that runs a manifest in `DEFAULT`, with the empty workspaces `LIVE` and `PREVIEW`.
 fn world_with(manifest: &str) -> World {
     let mut world = World::new(66, 1);
     deploy(&mut world, DEFAULT, manifest);
     add_workspaces(&mut world);
+    world
+}
+
+/// A cluster whose node has one more runtime.
+fn world_offering(seed: u64, runtime: &str, versions: &[&str]) -> World {
+    let mut world = World::new(seed, 1);
+    let mut description = node(1, &[Role::Heart, Role::Router]);
+    description.runtimes.insert(
+        PluginName::parse(runtime).unwrap(),
+        versions.iter().copied().map(str::to_owned).collect(),
+    );
+    world
+        .apply(&Command::RegisterNode(RegisterNode { description }))
+        .unwrap();
     world
 }
 

@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 
 use common::api::documents::ApplicationDocument;
+use common::manifest::runtime::IMAGE;
 use pacemaker_core::command::{Command, DeleteApplication, Outcome, Rejection};
 use pacemaker_core::definition::{Operation, Unmentioned};
+use pacemaker_core::deployment::{CodeSource, DeploymentRequest};
 use pacemaker_core::records::definitions::Definition;
 
 use super::differences::differences;
 use super::generators::{SECRET, choose, random_definition, random_manifest, random_value};
 use super::{
-    DEFAULT, LIVE, PREVIEW, add_workspaces, application, definition, requests, stub, submit,
-    try_run, type_name,
+    DEFAULT, LIVE, PREVIEW, add_workspaces, application, definition, image_manifest, requests,
+    stub, submit, try_run, type_name, world_offering,
 };
 use crate::world::World;
 
@@ -20,7 +22,7 @@ const WORKSPACES: [&str; 3] = [DEFAULT, LIVE, PREVIEW];
 type Attempt = fn(&mut World, &str) -> Result<(), Rejection>;
 
 /// The operations, in an order in which each finds what it needs.
-const OPERATIONS: [(&str, Attempt); 16] = [
+const OPERATIONS: [(&str, Attempt); 18] = [
     ("preview", preview),
     ("set", set),
     ("env", env),
@@ -42,6 +44,8 @@ const OPERATIONS: [(&str, Attempt); 16] = [
     }),
     ("delete and undelete", delete_and_undelete),
     ("apply", |world, at| apply(world, at, Unmentioned::Keep)),
+    ("deploy images", deploy_images),
+    ("refused deployment", deploy_in_vain),
     ("prune", |world, at| apply(world, at, Unmentioned::Prune)),
 ];
 
@@ -50,7 +54,7 @@ fn comparison_names_every_change_and_applying_an_export_changes_nothing() {
     let mut accepted = BTreeSet::new();
 
     for seed in 0..testing::rounds::<u64>(4, 30, 1_000) {
-        let mut world = World::new(seed, 1);
+        let mut world = world_offering(seed, IMAGE, &["1", "network"]);
         define(&mut world, DEFAULT).unwrap();
         add_workspaces(&mut world);
         for in_order in OPERATIONS {
@@ -162,10 +166,57 @@ fn scale(world: &mut World, at: &str) -> Result<(), Rejection> {
     check(world, &requests::scale(world, at, quantity))
 }
 
+/// A deployment that also imports variables and suggests a kept path.
+fn random_deployment(world: &mut World, at: &str, manifest: &str) -> DeploymentRequest {
+    let mut request = requests::upload(world, at, manifest);
+    for key in ["TAG", "LEVEL", "worker/QUEUE"] {
+        let value = world.random.below(3).to_string();
+        request.options.imports.extend(
+            world
+                .random
+                .one_in(2)
+                .then(|| requests::import(key, &value)),
+        );
+    }
+    let path = world
+        .random
+        .one_in(3)
+        .then(|| "media".to_owned().try_into().unwrap());
+    request
+        .content
+        .suggested_keep
+        .extend(path.filter(|_| request.checked.spec.images().next().is_none()));
+    request
+}
+
 fn deploy(world: &mut World, at: &str) -> Result<(), Rejection> {
     let manifest = random_manifest(&mut world.random);
-    let command = requests::deploy(world, at, &manifest)?;
-    check(world, &command)
+    let request = random_deployment(world, at, &manifest);
+    check(world, &requests::derive(world, &request)?)
+}
+
+fn deploy_images(world: &mut World, at: &str) -> Result<(), Rejection> {
+    // An image cannot keep the paths of other code, so this begins without them.
+    let mut wanted = definition(world, at);
+    wanted.keep.clear();
+    check(
+        world,
+        &requests::define(world, at, wanted, Operation::Edit)?,
+    )?;
+    let manifest = image_manifest(world.random.below(2));
+    let request = random_deployment(world, at, &manifest);
+    check(world, &requests::derive(world, &request)?)
+}
+
+/// A deployment that only its command refuses, because no node has the language. It must leave no trace.
+fn deploy_in_vain(world: &mut World, at: &str) -> Result<(), Rejection> {
+    let manifest =
+        random_manifest(&mut world.random).replace("shell, version: 1", "shell, version: 2");
+    let request = random_deployment(world, at, &manifest);
+    let (command, before) = (requests::derive(world, &request)?, world.state.clone());
+    assert!(submit(world, &command).is_err());
+    assert!(world.state == before);
+    Ok(())
 }
 
 fn roll_back_code(world: &mut World, at: &str) -> Result<(), Rejection> {
@@ -183,16 +234,17 @@ fn roll_back_code(world: &mut World, at: &str) -> Result<(), Rejection> {
 }
 
 fn promote(world: &mut World, at: &str) -> Result<(), Rejection> {
-    let (original, to) = (definition(world, at), other(at));
-    let wanted = definition(world, to).promoted(original.clone());
-    check(
-        world,
-        &requests::define(world, to, wanted, Operation::Prepare)?,
-    )?;
-    original.code.into_iter().try_for_each(|code| {
-        let command = requests::deploy_source(world, to, &code.manifest, code.source.digest)?;
-        check(world, &command)
-    })
+    let original = application(world, at).id;
+    let content = world.state.deployed(original).unwrap();
+    let source = choose(
+        &mut world.random,
+        &[
+            CodeSource::Promotion(original),
+            CodeSource::PromotionWithSettings(original),
+        ],
+    );
+    let request = requests::deployment(other(at), content, source);
+    check(world, &requests::derive(world, &request)?)
 }
 
 fn preview(world: &mut World, at: &str) -> Result<(), Rejection> {

@@ -1,13 +1,21 @@
 //! The commands that the API derives from requests.
 
+use std::collections::BTreeMap;
+
+use common::application::image::ImageConfig;
 use common::digest::Digest;
+use common::secret::Secret;
 use pacemaker_core::command::{
-    ChangeSettings, Command, Deploy, Rejection, Rollback, Scale, SetStopped, StartRun,
+    ChangeSettings, Command, Deployed, Rejection, Rollback, Scale, SetStopped, StartRun,
 };
-use pacemaker_core::definition::{Operation, read_manifest};
+use pacemaker_core::definition::Operation;
+use pacemaker_core::deployment::{
+    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment,
+    NewSetting, ResolvedImage, ResolvedImages, Surroundings,
+};
 use pacemaker_core::records::applications::{Version, VersionTarget};
 use pacemaker_core::records::definitions::{DataSource, Definition};
-use pacemaker_core::records::settings::Value;
+use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Author;
 
 use super::{DEFAULT, PREVIEW, application, definition, hello, stub, type_name};
@@ -39,35 +47,97 @@ pub(super) fn edit(
 
 /// Uploads a new source for the deployment.
 pub(super) fn deploy(world: &mut World, workspace: &str, manifest: &str) -> Request {
-    let source = world.upload(&format!("source at {}", world.state.applied()));
-    deploy_source(world, workspace, manifest, source.digest)
+    let request = upload(world, workspace, manifest);
+    derive(world, &request)
 }
 
-pub(super) fn deploy_source(
-    world: &World,
-    workspace: &str,
-    manifest: &str,
-    source: Digest,
-) -> Request {
-    let known = definition(world, workspace);
-    let mut spec = read_manifest(manifest, &known.overrides)?.spec;
-    assert!(spec.store_volumes());
-    spec.add_services(&known.services);
-    assert!(spec.add_kept_paths(&known.keep).is_ok());
-    Ok(Command::Deploy(Deploy {
-        workspace: stub(workspace),
-        spec: Box::new(spec),
+/// Uploads a new source, and returns the plain request to deploy it.
+pub(super) fn upload(world: &mut World, workspace: &str, manifest: &str) -> DeploymentRequest {
+    let source = world
+        .upload(&format!("source at {}", world.state.applied()))
+        .digest;
+    let content = Deployed {
         manifest: manifest.to_owned(),
         source,
-        promote: true,
-        cron_key: None,
-        revision: None,
         package: None,
+        revision: None,
         origin: None,
-        settings_of: None,
-        secrets: std::collections::BTreeMap::new(),
-        backs_up: false,
-    }))
+        suggested_keep: Vec::new(),
+        has_fetched_languages: false,
+        pinned: Vec::new(),
+    };
+    deployment(workspace, content, CodeSource::Upload)
+}
+
+pub(super) fn deployment(
+    workspace: &str,
+    content: Deployed,
+    source: CodeSource,
+) -> DeploymentRequest {
+    DeploymentRequest {
+        id: content.source.clone(),
+        workspace: stub(workspace),
+        checked: common::manifest::parse(&content.manifest).unwrap(),
+        content,
+        options: DeploymentOptions {
+            source,
+            promote: true,
+            ..DeploymentOptions::default()
+        },
+        secrets: BTreeMap::new(),
+        cron_key: Secret::new("A".repeat(64)),
+    }
+}
+
+/// Derives a deployment. In the registries, each image has the digest of its name.
+pub(super) fn derive_all(
+    world: &World,
+    request: &DeploymentRequest,
+) -> Result<DerivedDeployment, Rejection> {
+    let mut images = ResolvedImages::new();
+    loop {
+        let surroundings = Surroundings {
+            reports: &world.reports,
+            images: &images,
+            open: &|_, sealed| Some(sealed.0.clone()),
+        };
+        let lookups = match world.state.derive_deployment(request, surroundings) {
+            Ok(derived) => return Ok(derived),
+            Err(DeploymentError::Refused(rejection)) => return Err(rejection),
+            Err(DeploymentError::ImagesNeeded(lookups)) => lookups,
+            Err(error) => panic!("{error}"),
+        };
+        for lookup in lookups {
+            let image = ResolvedImage {
+                digest: format!("sha256:{}", Digest::of(lookup.0.as_bytes())),
+                config: ImageConfig::default(),
+            };
+            images.insert(lookup, image);
+        }
+    }
+}
+
+/// The only command of a deployment.
+pub(super) fn derive(world: &World, request: &DeploymentRequest) -> Request {
+    derive_all(world, request).map(only_command)
+}
+
+fn only_command(derived: DerivedDeployment) -> Command {
+    let [command] = <[Command; 1]>::try_from(derived.commands).unwrap();
+    command
+}
+
+/// A value of an `.env` file, for `NAME` or `TYPE/NAME`.
+pub(super) fn import(key: &str, value: &str) -> NewSetting {
+    let (of, name) = key
+        .split_once('/')
+        .map_or((None, key), |(of, name)| (Some(type_name(of)), name));
+    NewSetting {
+        instance_type: of,
+        name: name.parse().unwrap(),
+        sealed: Sealed(value.to_owned()),
+        plain: Some(value.to_owned()),
+    }
 }
 
 pub(super) fn env(workspace: &str, name: &str, value: Option<Value>) -> Command {

@@ -1,20 +1,16 @@
 //! Changes that open access, revive a secret or leave data behind.
 
 use common::api::comparison::{Difference, Part, Risk};
-use common::id::PluginName;
 use common::instance::InstanceState;
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{FILESYSTEM, POSTGRES, server};
-use common::node::Role;
-use pacemaker_core::command::{Command, RegisterNode};
 use pacemaker_core::records::settings::Value;
 
 use super::generators::sealed;
 use super::{
     DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit,
-    world_with,
+    world_offering, world_with,
 };
-use crate::generators::node;
 use crate::world::World;
 
 const LOGIN: &str = "access: {login: people}";
@@ -24,20 +20,6 @@ pub(super) fn risks(comparison: &[Difference]) -> Vec<(Risk, Part, &str)> {
     risky
         .map(|one| (one.risk.unwrap(), one.part, one.name.as_str()))
         .collect()
-}
-
-/// A cluster whose node has one more runtime.
-fn world_offering(runtime: &str, versions: &[&str]) -> World {
-    let mut world = World::new(66, 1);
-    let mut description = node(1, &[Role::Heart, Role::Router]);
-    description.runtimes.insert(
-        PluginName::parse(runtime).unwrap(),
-        versions.iter().copied().map(str::to_owned).collect(),
-    );
-    world
-        .apply(&Command::RegisterNode(RegisterNode { description }))
-        .unwrap();
-    world
 }
 
 fn with_volume(name: &str) -> String {
@@ -180,7 +162,7 @@ fn dropping_a_service_leaves_its_data_behind() {
 
 #[test]
 fn a_new_database_leaves_the_data_of_sqlite_behind() {
-    let mut world = world_offering(server(POSTGRES).unwrap().runtime, &["17"]);
+    let mut world = world_offering(66, server(POSTGRES).unwrap().runtime, &["17"]);
     let sqlite = manifest("keep: [db.sqlite3]", "", "");
     deploy(&mut world, DEFAULT, &sqlite);
     let both = format!("{sqlite}services: [{{name: db, plugin: {POSTGRES}}}]");
@@ -196,7 +178,7 @@ fn a_new_database_leaves_the_data_of_sqlite_behind() {
 
 #[test]
 fn renaming_a_volume_leaves_its_files_behind() {
-    let mut world = world_offering(IMAGE, &["1", "network"]);
+    let mut world = world_offering(66, IMAGE, &["1", "network"]);
     deploy(&mut world, DEFAULT, &with_volume("pages"));
 
     let comparison = deploy(&mut world, DEFAULT, &with_volume("articles"));
@@ -209,7 +191,7 @@ fn renaming_a_volume_leaves_its_files_behind() {
 
 #[test]
 fn a_second_instance_endangers_a_volume() {
-    let mut world = world_offering(IMAGE, &["1", "network"]);
+    let mut world = world_offering(66, IMAGE, &["1", "network"]);
     deploy(&mut world, DEFAULT, &with_volume("pages"));
 
     let comparison = run(&mut world, |world| Ok(requests::scale(world, DEFAULT, 2)));

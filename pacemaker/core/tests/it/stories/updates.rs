@@ -6,7 +6,9 @@ use common::job::JobState;
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{ATTACHED, FILESYSTEM, POSTGRES};
 use common::node::Role;
-use pacemaker_core::command::{AbortJob, AttachService, Command, Deploy, RegisterNode, Restart};
+use pacemaker_core::command::{
+    AbortJob, AttachService, Command, Deploy, RegisterNode, Restart, Rollback,
+};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::settings::{Sealed, Value};
@@ -79,6 +81,26 @@ fn update_backs_up_while_nothing_runs_and_nothing_reaches_the_release_until_it_i
     lead_for(&mut world, 5_000);
     assert_eq!(wanted(&world), ["2 web", "2 worker"]);
     assert!(!holds_requests(&world));
+}
+
+#[test]
+fn rollback_after_an_update_warns_about_the_data_and_names_its_set() {
+    let (mut world, job) = stopped_for_update(Behaviour::Good);
+    complete_backup(&mut world);
+    world.finish(job);
+    let rollback = Command::Rollback(Rollback { application: SHOP });
+
+    let rehearsal = world
+        .state
+        .clone()
+        .rehearse(&[rollback], world.now, &world.reports);
+
+    let comparison = rehearsal.unwrap().comparison;
+    let warning = comparison
+        .iter()
+        .find(|effect| effect.needs_consent())
+        .unwrap();
+    assert!(warning.text.contains("--all=1`"), "{warning:?}");
 }
 
 #[test]

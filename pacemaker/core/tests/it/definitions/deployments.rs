@@ -1,0 +1,369 @@
+//! A deployment stores its release and the new parts of its definition together, or nothing.
+
+use common::api::applications::SuggestedService;
+use common::api::comparison::{Difference, Part, Risk};
+use common::manifest::runtime::IMAGE;
+use common::manifest::service::{POSTGRES, server};
+use common::protocol::ProtocolVersion;
+use common::public_url::RouterPorts;
+use pacemaker_core::command::{AdoptProtocol, Command, FailRelease, RejectionCode};
+use pacemaker_core::deployment::{CodeSource, DeploymentRequest};
+use pacemaker_core::records::settings::Value;
+
+use super::generators::sealed;
+use super::{
+    DEFAULT, LIVE, add_workspaces, application, begin, definition, deploy, finish, hello,
+    image_manifest, manifest, requests, run, stub, submit, try_run, world_offering, world_with,
+};
+use crate::world::{Behaviour, World};
+
+fn plain(text: &str) -> Value {
+    Value::Plain(text.to_owned())
+}
+
+fn set(world: &mut World, name: &str, value: Option<Value>) {
+    run(world, |_| Ok(requests::env(DEFAULT, name, value)));
+}
+
+fn deploy_with(world: &mut World, manifest: &str, imports: &[(&str, &str)]) -> Vec<Difference> {
+    let mut request = requests::upload(world, DEFAULT, manifest);
+    request.options.imports = imports
+        .iter()
+        .map(|(key, value)| requests::import(key, value))
+        .collect();
+    run(world, |world| requests::derive(world, &request))
+}
+
+/// The plain settings, as `KEY=value` with spaces between them.
+fn variables(world: &World) -> String {
+    let all = definition(world, DEFAULT)
+        .variables
+        .into_iter()
+        .map(|(key, value)| match value {
+            Value::Plain(text) => format!("{key}={text}"),
+            Value::Secret(_) => key,
+        });
+    all.collect::<Vec<_>>().join(" ")
+}
+
+/// A first deployment with a suggested database and an imported variable.
+fn with_database(world: &mut World, manifest: &str) -> DeploymentRequest {
+    let mut request = requests::upload(world, DEFAULT, manifest);
+    request.options.imports.push(requests::import("LEVEL", "1"));
+    request.options.suggested_services.push(SuggestedService {
+        name: "db".parse().unwrap(),
+        plugin: POSTGRES.parse().unwrap(),
+        env: [].into(),
+    });
+    request
+}
+
+#[test]
+fn refused_first_deployment_leaves_no_service_and_no_setting_behind() {
+    let mut world = world_offering(84, server(POSTGRES).unwrap().runtime, &["17"]);
+    let unknown_language = manifest("", "", "").replace("version: 1", "version: 2");
+    let request = with_database(&mut world, &unknown_language);
+    let command = requests::derive(&world, &request).unwrap();
+
+    let refusal = submit(&mut world, &command).unwrap_err();
+
+    assert_eq!(refusal.code, RejectionCode::NotOffered);
+    assert!(world.state.applications().is_empty());
+}
+
+#[test]
+fn repeated_deployment_is_derived_differently_but_has_no_second_effect() {
+    let mut world = world_offering(84, server(POSTGRES).unwrap().runtime, &["17"]);
+    let request = with_database(&mut world, &manifest("", "", ""));
+    let first = requests::derive(&world, &request).unwrap();
+    let outcome = world.apply(&first.clone().with_key("key")).unwrap();
+    let (second, before) = (
+        requests::derive(&world, &request).unwrap(),
+        world.state.clone(),
+    );
+
+    let repeated = world.apply(&second.clone().with_key("key"));
+
+    assert_ne!(first, second);
+    assert_eq!(repeated, Ok(outcome));
+    assert!(world.state == before);
+    assert_eq!(
+        (
+            definition(&world, DEFAULT).services.len(),
+            &*variables(&world)
+        ),
+        (1, "LEVEL=1")
+    );
+}
+
+#[test]
+fn deployment_is_refused_if_the_definition_has_changed_since_it_was_derived() {
+    let mut world = world_with(&manifest("", "", ""));
+    let command = requests::deploy(&mut world, DEFAULT, &manifest("", "", "")).unwrap();
+    set(&mut world, "LEVEL", Some(plain("1")));
+
+    assert_eq!(
+        submit(&mut world, &command).unwrap_err().code,
+        RejectionCode::Stale
+    );
+}
+
+#[test]
+fn imported_value_follows_its_file_until_a_command_sets_or_unsets_it() {
+    let text = manifest("", "", "");
+    let mut world = world_with(&text);
+    let file = |value| ["FOLLOWS", "SAME", "SET", "UNSET"].map(|name| (name, value));
+    deploy_with(&mut world, &text, &file("1"));
+    set(&mut world, "SAME", Some(plain("1")));
+    set(&mut world, "SET", Some(plain("mine")));
+    set(&mut world, "UNSET", None);
+
+    let comparison = deploy_with(&mut world, &text, &file("2"));
+    assert_eq!(variables(&world), "FOLLOWS=2 SAME=1 SET=mine");
+    assert!(
+        comparison
+            .iter()
+            .any(|effect| (effect.part, &*effect.name) == (Part::Variable, "FOLLOWS"))
+    );
+
+    deploy_with(&mut world, &text, &[]);
+    assert_eq!(variables(&world), "FOLLOWS=2 SAME=1 SET=mine");
+}
+
+#[test]
+fn imported_value_still_follows_after_a_rollback_and_a_later_type_gets_its_file() {
+    let text = manifest("", "", "");
+    let mut world = world_with(&text);
+    deploy_with(&mut world, &text, &[("web/MODE", "1")]);
+    deploy_with(&mut world, &text, &[("web/MODE", "2")]);
+    run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
+
+    deploy_with(
+        &mut world,
+        &text,
+        &[("web/MODE", "3"), ("worker/MODE", "3")],
+    );
+
+    assert_eq!(variables(&world), "web/MODE=3 worker/MODE=3");
+}
+
+#[test]
+fn image_follows_its_setting_in_a_deployment_and_in_a_change_of_settings() {
+    let mut world = world_offering(84, IMAGE, &["1", "network"]);
+    let image = |definition: pacemaker_core::records::definitions::Definition| {
+        definition
+            .types()
+            .last()
+            .unwrap()
+            .image_reference()
+            .unwrap()
+            .to_owned()
+    };
+    deploy_with(&mut world, &image_manifest(1), &[("TAG", "15")]);
+
+    deploy(&mut world, DEFAULT, &image_manifest(1));
+
+    assert_eq!(image(definition(&world, DEFAULT)), "work:15");
+    let with = |name, value| {
+        let Command::ChangeSettings(change) = requests::env(DEFAULT, name, Some(plain(value)))
+        else {
+            unreachable!("it changes settings");
+        };
+        let define = world.state.define_with_images(&change, &|_, _| None);
+        define.map(|define| define.map(|define| image(*define.wanted)))
+    };
+    assert_eq!(with("TAG", "16"), Ok(Some("work:16".to_owned())));
+    assert_eq!(with("OTHER", "16"), Ok(None));
+    assert!(
+        with("TAG", "no tag")
+            .unwrap_err()
+            .message
+            .contains("check TAG")
+    );
+}
+
+#[test]
+fn stale_setting_of_an_older_pm_does_not_downgrade_an_image_and_unset_is_remembered() {
+    let mut world = world_offering(84, IMAGE, &["1", "network"]);
+    set(&mut world, "TAG", Some(plain("13")));
+    set(&mut world, "DEBUG", Some(plain("1")));
+    let literal =
+        image_manifest(1).replace("'work:1', image_template: 'work:${TAG:-1}'", "'work:15'");
+    deploy(&mut world, DEFAULT, &literal);
+    set(&mut world, "DEBUG", None);
+
+    let comparison = deploy_with(
+        &mut world,
+        &image_manifest(1),
+        &[("TAG", "15"), ("DEBUG", "1")],
+    );
+
+    assert_eq!(variables(&world), "TAG=15");
+    assert!(
+        comparison.iter().all(|effect| effect.part != Part::Image),
+        "{comparison:?}"
+    );
+}
+
+#[test]
+fn image_cannot_refer_to_a_secret() {
+    let mut world = world_offering(84, IMAGE, &["1", "network"]);
+    let manifest = image_manifest(1).replace("TAG", "API_TOKEN");
+
+    let refusal = requests::deploy(&mut world, DEFAULT, &manifest).unwrap_err();
+
+    assert!(
+        refusal.message.contains("cannot refer to API_TOKEN"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn file_replaces_no_database_of_a_running_application_and_spares_a_new_one_an_empty_database() {
+    let text = manifest("", "", "");
+    let first_deployment = |imports: &[&str]| {
+        let mut world = world_offering(84, server(POSTGRES).unwrap().runtime, &["17"]);
+        let mut request = with_database(&mut world, &text);
+        request.options.imports.extend(
+            imports
+                .iter()
+                .map(|name| requests::import(name, "elsewhere")),
+        );
+        run(&mut world, |world| requests::derive(world, &request));
+        world
+    };
+    let (mut managed, external) = (first_deployment(&[]), first_deployment(&["DATABASE_URL"]));
+
+    deploy_with(&mut managed, &text, &[("DATABASE_URL", "laptop")]);
+
+    assert_eq!(variables(&managed), "LEVEL=1");
+    assert_eq!(definition(&external, DEFAULT).services, []);
+}
+
+#[test]
+fn changed_directory_that_only_filled_a_volume_is_named_once() {
+    let text = manifest("", "", "");
+    let mut world = world_with(&text);
+    let mut warnings = |page| {
+        let mut request = requests::upload(&mut world, DEFAULT, &text);
+        let entries = [("index.html".to_owned(), page), ("logo.png".to_owned(), 7)];
+        request
+            .options
+            .seeds
+            .insert("html".to_owned(), entries.into());
+        let comparison = run(&mut world, |world| requests::derive(world, &request));
+        let warnings = comparison.into_iter().filter(Difference::needs_consent);
+        warnings.map(|effect| effect.text).collect::<String>()
+    };
+
+    let [first, changed, again] = [1, 2, 2].map(&mut warnings);
+
+    assert_eq!([first, again], ["", ""]);
+    assert!(
+        changed.starts_with("the changes to `html/index.html` are not"),
+        "{changed}"
+    );
+}
+
+#[test]
+fn promotion_during_an_upgrade_is_stored_with_the_older_commands() {
+    let mut world = World::with_first_protocol(84, 1);
+    let protocol = ProtocolVersion(4);
+    world
+        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
+        .unwrap();
+    deploy(&mut world, DEFAULT, &manifest("", "", ""));
+    add_workspaces(&mut world);
+    super::edit(&mut world, |wanted| {
+        wanted
+            .set(&super::type_name("web"), "command", Some("other"))
+            .unwrap();
+    });
+    let original = application(&world, DEFAULT).id;
+    let content = world.state.deployed(original).unwrap();
+
+    let derived = requests::derive_all(
+        &world,
+        &requests::deployment(LIVE, content, CodeSource::Promotion(original)),
+    );
+
+    let commands = derived.unwrap().commands;
+    assert!(
+        matches!(commands[..], [Command::Define(_), Command::Deploy(_)]),
+        "{commands:?}"
+    );
+    for command in &commands {
+        try_run(&mut world, command).unwrap();
+    }
+    assert_eq!(
+        definition(&world, LIVE).overrides,
+        definition(&world, DEFAULT).overrides
+    );
+}
+
+#[test]
+fn dry_run_compares_with_the_current_release_while_another_deployment_runs() {
+    let text = manifest("", "", "");
+    let mut world = world_with(&text);
+    let running = requests::deploy(&mut world, DEFAULT, &text).unwrap();
+    let job = begin(&mut world, &running, Behaviour::Good);
+    let command = requests::deploy(&mut world, DEFAULT, &text).unwrap();
+    let mut copy = world.state.clone();
+
+    assert_eq!(copy.set_aside_job(&stub(DEFAULT), &hello()), Some(job));
+
+    let rehearsal = copy
+        .rehearse(&[command], world.now, &world.reports)
+        .unwrap();
+    assert!(
+        rehearsal
+            .comparison
+            .iter()
+            .any(|effect| effect.part == Part::Code)
+    );
+}
+
+#[test]
+fn automatic_rollback_names_the_secret_that_it_revives() {
+    let mut world = world_with(&manifest("", "", ""));
+    set(&mut world, "API_KEY", Some(Value::Secret(sealed(1))));
+    let replace = requests::by_user(
+        &world,
+        requests::env(DEFAULT, "API_KEY", Some(Value::Secret(sealed(2)))),
+    );
+    let job = begin(&mut world, &replace, Behaviour::Good);
+    finish(&mut world, job);
+    let (id, watch) = (
+        application(&world, DEFAULT).id,
+        application(&world, DEFAULT).watch,
+    );
+    let failed = FailRelease {
+        application: id,
+        watch: watch.unwrap(),
+        reason: "its requests fail".to_owned(),
+    };
+
+    world.apply(&Command::FailRelease(failed)).unwrap();
+
+    let job = application(&world, DEFAULT).job.unwrap();
+    finish(&mut world, job);
+    let story = world
+        .state
+        .job_view(job, RouterPorts::plain(80))
+        .unwrap()
+        .story;
+    let revived = story
+        .comparison
+        .iter()
+        .find(|effect| effect.risk == Some(Risk::RevivesSecret));
+    assert_eq!(revived.map(|effect| &*effect.name), Some("API_KEY"));
+    let view = world
+        .state
+        .application_views(RouterPorts::plain(80))
+        .remove(0);
+    let reason = view.versions[0].retreat.clone().unwrap();
+    assert!(
+        reason.contains("earlier values again: `API_KEY`"),
+        "{reason}"
+    );
+}
