@@ -73,16 +73,18 @@ async fn failed_deployment_has_its_plan_its_error_and_its_next_steps_also_afterw
         .await?
         .stdout;
     assert!(shown.contains("Procfile:2: `web` runs"), "{shown}");
-    viewer_gets_no_command(&dev).await?;
+    viewer_gets_no_command(&dev, &deploy).await?;
     dev.mark_passed();
     Ok(())
 }
 
-async fn viewer_gets_no_command(dev: &DevProcess) -> Result<()> {
-    dev.pm(&["set", "shop", "command=python3 app.py --key=swordfish"])
+async fn viewer_gets_no_command(dev: &DevProcess, deploy: &[&str]) -> Result<()> {
+    let serve = |key| format!("command=env KEY={key} python3 -m http.server %(port)d");
+    dev.pm(&["set", "shop", &serve("first")]).await?.success()?;
+    dev.pm(deploy).await?.success()?;
+    dev.pm(&["set", "shop", &serve("swordfish")])
         .await?
         .success()?;
-    dev.pm(&["restart", "shop"]).await?.failure()?;
     let created: Value = pm_line(dev, "token create eye --role viewer --format json")
         .await?
         .json()?;
@@ -92,7 +94,7 @@ async fn viewer_gets_no_command(dev: &DevProcess) -> Result<()> {
     )?;
     let stories = async |client: &Client| {
         let mut all = String::new();
-        for job in ["1", "2"] {
+        for job in ["1", "2", "3"] {
             all += &serde_json::to_string(&client.job(job.parse()?).await?.story)?;
         }
         anyhow::Ok(all)
@@ -100,7 +102,7 @@ async fn viewer_gets_no_command(dev: &DevProcess) -> Result<()> {
     let (whole, reduced) = (stories(&dev.client()?).await?, stories(&viewer).await?);
     assert!(whole.contains("swordfish"), "{whole}");
     assert!(
-        reduced.contains("comparison") && !reduced.contains("app.py"),
+        reduced.contains("comparison") && !reduced.contains("python3"),
         "{reduced}"
     );
     Ok(())

@@ -142,7 +142,9 @@ impl Entries {
                     .iter()
                     .map(|cron| (format!("{of}/{}", cron.name), cron)),
             );
-            let fields = json!(one);
+            let mut fields = json!(one);
+            let program = fields["runtime"]["program"].as_object_mut().unwrap();
+            self.add(Part::Image, [(of, program.remove("source"))]);
             for (key, value) in fields.as_object().unwrap() {
                 if !["env", "crons", "quantity"].contains(&key.as_str()) {
                     self.add(Part::Process, [(format!("{of}/{key}"), value)]);
