@@ -59,13 +59,14 @@ const GENERATED_INDEXES: [&str; 4] = [
 ];
 
 /// Directories that compilers, bundlers and Django's `collectstatic` fill.
-const BUILD_OUTPUT: [&str; 10] = [
+const BUILD_OUTPUT: [&str; 11] = [
     "_build",
     "_site",
     "admin/css",
     "admin/img",
     "admin/js",
     "build",
+    "collected-static",
     "dist",
     "static/rest_framework",
     "staticfiles",
@@ -354,6 +355,7 @@ mod tests {
             "dist/files/files.module.js",
             "staticfiles/logo.png",
             "static/staticfiles.json",
+            "collected-static/css/styles.css.gz",
             "static/admin/img/search.svg",
             "public/bundle.css",
         ] {
