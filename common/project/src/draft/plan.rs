@@ -69,8 +69,13 @@ impl Draft {
 impl Command {
     /// Its line in the plan. `when` follows the command itself.
     fn describe(&self, when: &str) -> String {
+        // The cache around a command that installs packages, and the preparation of its environment.
+        let wrapper = pattern!(r"(?s)^cached .*? -- (?:bash -c '(.*)'|(.*))$");
+        let preamble = pattern!(r"^(python -m venv \.venv && |env NODE_ENV=development )");
+        let command = wrapper.replace(&self.text, "${1}${2}");
+        let command = preamble.replace(&command, "");
         self.summary
-            .map_or_else(|| format!("`{}`{when}", self.text), str::to_owned)
+            .map_or_else(|| format!("`{command}`{when}"), str::to_owned)
     }
 }
 

@@ -88,6 +88,21 @@ fn django_gets_its_database_secret_files_and_migrations() {
 }
 
 #[test]
+fn plan_names_the_command_that_installs_packages_without_its_cache() {
+    let files = [
+        ("requirements.txt", "flask\n"),
+        ("Procfile", "web: python app.py\n"),
+    ];
+
+    let plan = plan_for(&files, &Existing::default());
+
+    assert_has(
+        &plan,
+        &["requirements.txt: `.venv/bin/pip install -r requirements.txt`"],
+    );
+}
+
+#[test]
 fn an_application_from_before_plans_gets_none_of_it() {
     let text = detect_files(&django("Django\npsycopg2-binary", SETTINGS))
         .unwrap()
