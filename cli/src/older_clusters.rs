@@ -8,7 +8,7 @@ use package::PMIGNORE;
 
 use crate::error::CommandError;
 
-/// How nodes of the first release refuse packages that this release supports.
+/// The words with which the first release refuses packages that we now accept.
 const REFUSALS_OF_FIRST_RELEASE: [&str; 4] = [
     "is a link that leads out of the package",
     "uncompressed bytes for each compressed one",

@@ -109,7 +109,7 @@ fn is_token_refused(error: &JoinError) -> bool {
         return false;
     };
     let problem = error.problem();
-    problem.is_some_and(|one| one.code == ProblemCode::TokenRefused)
+    problem.is_some_and(|problem| problem.code == ProblemCode::TokenRefused)
 }
 
 fn is_retryable(error: &JoinError) -> bool {

@@ -191,7 +191,7 @@ mod tests {
 
         let filled: Vec<_> = words
             .iter()
-            .flat_map(|one| fill_argument(one, &env))
+            .flat_map(|argument| fill_argument(argument, &env))
             .collect();
         assert_eq!(filled, ["-pp$w d", "$HOME"]);
         assert_eq!(fill_argument("${PASSWORD}", &env), ["${PASSWORD}"]);

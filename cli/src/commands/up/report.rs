@@ -152,8 +152,9 @@ async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, Stri
             .iter()
             .find(|one| one.name == name || directory == Some(Some(&one.name)));
         // The routers need a moment to receive a new account.
-        let missing = missing
-            .filter(|one| Instant::now() >= deadline || !one.why.contains(ROUTERS_NOT_READY));
+        let missing = missing.filter(|missing| {
+            Instant::now() >= deadline || !missing.why.contains(ROUTERS_NOT_READY)
+        });
         match (
             names.any(|one| one == name || *one == wildcard),
             directory,

@@ -182,10 +182,9 @@ fn random_deployment(world: &mut World, at: &str, manifest: &str) -> DeploymentR
         .random
         .one_in(3)
         .then(|| "media".to_owned().try_into().unwrap());
-    request
-        .content
-        .suggested_keep
-        .extend(path.filter(|_| request.checked.spec.images().next().is_none()));
+    if request.checked.spec.images().next().is_none() {
+        request.content.suggested_keep.extend(path);
+    }
     request
 }
 
