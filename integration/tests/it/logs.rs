@@ -121,6 +121,11 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
         followers.push(command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?);
     }
     visit(&dev, "/fine?token=hidden").await?;
+    // Each worker of the router holds its lines for up to a second, so a later request could be logged first.
+    eventually("the router has logged the first request", || async {
+        lines(&dev, &["--requests"]).await.ok()?.pop()
+    })
+    .await?;
 
     let page = dev.get(&DevProcess::host("shop"), "/crash").await?;
 
