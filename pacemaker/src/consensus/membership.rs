@@ -279,7 +279,17 @@ impl Members {
 
     /// Removes a member from the group, whichever pacemaker leads.
     pub(crate) async fn remove(&self, node: NodeId) -> Result<(), RemoveError> {
+        let is_self = node.0 == self.proposer.group().own;
+        tokio::select! {
+            result = self.ask_leader_to_remove(node) => result,
+            // The leader stops talking to a removed member, so its response may never arrive.
+            () = self.proposer.until_removed(), if is_self => Ok(()),
+        }
+    }
+
+    async fn ask_leader_to_remove(&self, node: NodeId) -> Result<(), RemoveError> {
         let deadline = std::time::Instant::now() + REMOVE_TIMEOUT;
+        let mut may_be_removed = false;
         loop {
             let status = self.proposer.status();
             let answer = match status.leader {
@@ -291,7 +301,7 @@ impl Members {
                         Err(error) => {
                             // Removing twice does no harm.
                             tracing::debug!(%error, "the leader did not answer the request to remove a pacemaker");
-                            PeerResponse::NotLeader(None)
+                            PeerResponse::Unknown(error.to_string())
                         }
                     }
                 }
@@ -303,7 +313,12 @@ impl Members {
                     return Err(RemoveError::NotMember(node));
                 }
                 PeerResponse::Refused(reason) => return Err(RemoveError::Refused(reason)),
-                _ => self.proposer.wait_for_leader(deadline).await?,
+                PeerResponse::Unknown(_) => may_be_removed = true,
+                _ => {}
+            }
+            match self.proposer.wait_for_leader(deadline).await {
+                Err(_) if may_be_removed => return Err(ProposeError::OutcomeUnknown.into()),
+                waited => waited?,
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, openapi, peer};
+use crate::raft::ProposeError;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -145,7 +146,11 @@ async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     api.members.remove(node).await.map_err(removal_failure)?;
     // It has been removed, even if this fails.
     let record = Command::RecordMemberRemoved(RecordMemberRemoved { node });
-    if let Err(error) = api.propose(call.key.without_key().once(record)).await {
+    let recorded = tokio::select! {
+        recorded = api.propose(call.key.without_key().once(record)) => recorded.map(drop),
+        () = api.proposer.until_removed() => Err(ProposeError::NoLeader.into()),
+    };
+    if let Err(error) = recorded {
         tracing::warn!(%node, ?error, "could not add the removal of a pacemaker to the audit log");
     }
     Ok(())
