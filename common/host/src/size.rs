@@ -1,9 +1,10 @@
 //! The size of a directory.
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::Path;
 
-/// The disk space of all files below a directory, without following links.
+/// The disk space of all files below a directory, without following links. A file with several names counts once.
 #[must_use]
 pub fn directory_size(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
@@ -11,12 +12,17 @@ pub fn directory_size(directory: &Path) -> u64 {
     const BLOCK: u64 = 512;
     let mut open = vec![directory.to_owned()];
     let mut bytes = 0_u64;
+    let mut linked = HashSet::new();
     while let Some(directory) = open.pop() {
         // Files that vanish meanwhile are skipped.
         for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };
+            let has_other_names = !metadata.is_dir() && metadata.nlink() > 1;
+            if has_other_names && !linked.insert((metadata.dev(), metadata.ino())) {
+                continue;
+            }
             bytes = bytes.saturating_add(metadata.blocks().saturating_mul(BLOCK));
             if metadata.is_dir() {
                 open.push(entry.path());
@@ -43,5 +49,19 @@ mod tests {
         let found = directory_size(&temp_dir.path().join("own"));
 
         assert!((100_000..500_000).contains(&found), "{found}");
+    }
+
+    #[test]
+    fn file_with_hard_links_counts_once() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let file = temp_dir.path().join("file");
+        fs::write(&file, vec![1; 100_000]).unwrap();
+        for number in 0..40 {
+            fs::hard_link(&file, temp_dir.path().join(number.to_string())).unwrap();
+        }
+
+        let found = directory_size(temp_dir.path());
+
+        assert!((100_000..200_000).contains(&found), "{found}");
     }
 }
