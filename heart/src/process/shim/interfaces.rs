@@ -54,8 +54,9 @@ pub(super) fn add_veth(pid: u32) -> io::Result<String> {
         let name = format!("{INTERFACE_PREFIX}{number}");
         let [outer, inner] =
             [0, 1].map(|end| Ipv4Addr::from_bits(SUBNET.to_bits() + 2 * number + end));
+        let [outer_mac, inner_mac] = [0, 1].map(|end| hardware_address(2 * number + end));
         let commands = format!(
-            "link add {name} mtu {mtu} type veth peer name eth0 mtu {mtu} netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
+            "link add {name} address {outer_mac} mtu {mtu} type veth peer name eth0 address {inner_mac} mtu {mtu} netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
         );
         match run_tool("ip", &["-batch", "-"], &commands) {
             Err(error) if error.to_string().contains("File exists") => continue,
@@ -73,6 +74,12 @@ pub(super) fn add_veth(pid: u32) -> io::Result<String> {
         ));
     }
     Err(io::Error::other("found no free address for its interface"))
+}
+
+/// The hardware address of an end of a pair. udev would replace a random one a moment later, while it is in use.
+fn hardware_address(end: u32) -> String {
+    let [.., high, low] = end.to_be_bytes();
+    format!("02:70:6d:00:{high:02x}:{low:02x}")
 }
 
 /// The MTU of the machine's default route. Looking it up sends nothing.
