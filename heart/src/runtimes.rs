@@ -34,6 +34,7 @@ use crate::sandbox::COMMANDS;
 
 pub use installed::search_again;
 pub use language::{Installed, Language, Version};
+pub(crate) use managed::SERVER_PREFIX;
 pub use managed::is_managed_server;
 
 /// The runtimes that manifests can name.

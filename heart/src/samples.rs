@@ -67,6 +67,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         secrets: std::collections::BTreeSet::new(),
         services: BTreeMap::new(),
         standalone: false,
+        is_server: false,
         exclusive: false,
         home: None,
         logs: None,

@@ -25,6 +25,7 @@ pub mod network;
 mod owner;
 mod priority;
 pub(crate) mod quota;
+mod rank;
 mod read_only;
 mod users;
 
@@ -52,6 +53,7 @@ pub use kept::KeptMounts;
 pub(crate) use kept::open_below;
 pub(crate) use owner::chown_all;
 pub(crate) use priority::Priority;
+pub use rank::MemoryRank;
 pub use users::UserRange;
 pub(crate) use users::{FIRST_OFFSET, owners};
 
@@ -112,6 +114,9 @@ pub struct Sandbox {
     /// Its own network; none if it uses the machine's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
+    /// Its importance when memory runs out; none if an older heart has started it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rank: Option<MemoryRank>,
 }
 
 /// The files of a package.
@@ -233,6 +238,9 @@ impl Sandbox {
     fn set_up(&self, users: Option<&fs::File>) -> io::Result<()> {
         // The umask of a system service may exclude all other users.
         rustix::process::umask(Mode::from_raw_mode(0o022));
+        if let Some(rank) = self.rank {
+            rank.apply();
+        }
         if let Some(group) = &self.group {
             group.join().map_err(with_context("its control group"))?;
         }

@@ -44,6 +44,7 @@ use crate::process::environment::{self, ProcessPaths};
 use crate::process::script::{EXECUTE, Scripts};
 use crate::process::shim::{LogLimits, Secrets};
 use crate::runtimes::{self, NodeRuntime};
+use crate::sandbox::MemoryRank;
 use crate::sandbox::{DataDirectories, KeptMounts, Priority};
 use output::Forwarder;
 
@@ -355,6 +356,11 @@ impl Shared {
             cache.show(&mut environment, home.is_some());
         }
         let others = shared_directories::mounts(shared).chain(cache.iter().map(Cache::mounts));
+        let rank = if assigned.is_release || assigned.run.is_some() {
+            MemoryRank::Application
+        } else {
+            MemoryRank::Build
+        };
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
@@ -363,6 +369,7 @@ impl Shared {
                 run: format!("build.{}", assigned.job),
                 limits: self.limits_of(assigned),
                 priority: Priority::Background,
+                rank,
                 mounts: data.mounts().chain(others).collect(),
             })
         });

@@ -25,7 +25,9 @@ use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
 use crate::sandbox::build::SITE;
 use crate::sandbox::group::Groups;
-use crate::sandbox::{Files, LAYER_WORK, Mount, PLATFORM, Priority, Sandbox, chown_all, quota};
+use crate::sandbox::{
+    Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, chown_all, quota,
+};
 
 /// Directories for temporary files; the last one is where Debian's PHP stores sessions.
 const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
@@ -74,6 +76,8 @@ pub(crate) struct SandboxInputs<'a> {
     pub(crate) limits: Limits,
     /// Its share of a busy processor.
     pub(crate) priority: Priority,
+    /// Its importance when memory runs out.
+    pub(crate) rank: MemoryRank,
     /// Additional mounts.
     pub(crate) mounts: Vec<Mount>,
 }
@@ -311,6 +315,7 @@ impl SandboxPlanner {
             run: "trial".to_owned(),
             limits: Limits::default(),
             priority: Priority::Serving,
+            rank: MemoryRank::Application,
             mounts: Vec::new(),
         };
         Ok(self.plan(inputs).map_err(|failure| failure.message))
@@ -418,6 +423,7 @@ impl SandboxPlanner {
             image: None,
             users: None,
             network: None,
+            rank: Some(inputs.rank),
             kept: None,
             heart: heart.to_owned(),
             home: inputs.home.into(),

@@ -69,6 +69,20 @@ impl ProcessPaths {
     }
 }
 
+/// The variable that names the application. Our own scripts have it too, so that `ps` can show the name.
+pub(crate) const METADATA_VARIABLE: &str = "PM_METADATA";
+
+/// The environment of a script of the platform, which gets none of the application's variables.
+pub(crate) fn for_own_script(subject: &Subject, path: &str) -> BTreeMap<String, String> {
+    let owner = serde_json::json!({
+        "application": { "name": subject.application, "workspace_stub": subject.workspace_stub },
+    });
+    BTreeMap::from([
+        ("PATH".to_owned(), path.to_owned()),
+        (METADATA_VARIABLE.to_owned(), owner.to_string()),
+    ])
+}
+
 /// The environment of an instance's process and of its startup commands.
 pub(crate) fn for_instance(
     assigned: &AssignedInstance,
@@ -173,7 +187,7 @@ fn add_platform_vars(
     node_tags: &BTreeMap<String, Value>,
 ) {
     environment.insert(
-        "PM_METADATA".to_owned(),
+        METADATA_VARIABLE.to_owned(),
         subject.metadata(node_tags).to_string(),
     );
     let services: serde_json::Map<String, Value> = services

@@ -49,6 +49,7 @@ mod specification;
 mod start_request;
 mod streams;
 mod supervise;
+mod title;
 mod tree;
 mod users;
 
@@ -69,7 +70,7 @@ pub use record::{Ending, ExitRecord, ProcessRecord, Started};
 pub use secrets::Secrets;
 pub use spawner::{SpawnError, Spawner};
 pub use specification::Specification;
-pub(crate) use specification::StoredSpecification;
+pub(crate) use specification::{RunOwner, StoredSpecification};
 pub use start_request::LaunchRequest;
 pub use streams::Streams;
 pub(crate) use tree::EXIT_TIMEOUT;

@@ -7,23 +7,32 @@ use common::instance::{Failure, FailureCode};
 use super::server::{LOCAL, ServerKind};
 use super::{Runtime, Start, Versions};
 use crate::failure::failure;
-use crate::process::shim::StoredSpecification;
+use crate::process::shim::{Specification, StoredSpecification};
 
 /// The verb of `pm` that runs a server.
 const VERB: &str = "server";
 
+/// The beginning of the names of these runtimes.
+pub(crate) const SERVER_PREFIX: &str = "paasmaker.server.";
+
 /// True if the run in this directory is a managed server. Blocks.
 #[must_use]
 pub fn is_managed_server(run_directory: &Path) -> bool {
-    StoredSpecification::read(run_directory).is_ok_and(|stored| {
-        let name = match stored.specification.arguments.as_slice() {
+    StoredSpecification::read(run_directory)
+        .is_ok_and(|stored| stored.specification.is_managed_server())
+}
+
+impl Specification {
+    /// True if this runs a managed server.
+    pub(crate) fn is_managed_server(&self) -> bool {
+        let name = match self.arguments.as_slice() {
             [_, verb, runtime, ..] if verb == VERB => runtime,
             // A server in an image is started by a script with such a name.
             [_, option, _, name] if option == "-c" => name,
             _ => return false,
         };
-        name.starts_with("paasmaker.server.")
-    })
+        name.starts_with(SERVER_PREFIX)
+    }
 }
 
 /// Executes [`server`](super::server).

@@ -17,6 +17,7 @@ fn sandbox(dir: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
         image: None,
         users: None,
         network: None,
+        rank: None,
         beside: None,
         kept: None,
         heart: dir.to_owned(),

@@ -356,6 +356,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         secrets: std::collections::BTreeSet::new(),
         services: BTreeMap::new(),
         standalone: false,
+        is_server: false,
         exclusive: false,
         home: None,
         logs: None,

@@ -3,7 +3,6 @@
 //! `apt-get` runs as root of a user namespace, on a writable view of the node's system. It can read all of the node's
 //! `/etc`, so it gets nothing that the application controls but the names: no variables, no files, no cache.
 
-use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 use std::{fs, io};
@@ -18,6 +17,7 @@ use super::{Scripts, Shared, blocking};
 use crate::instances::network::{NAME_SERVERS, mount_text};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::needs_sandbox;
+use crate::process::environment::for_own_script;
 use crate::process::shim::Secrets;
 use crate::sandbox::{APT_LAYER, Files, ImageRoot, UserRange};
 
@@ -67,7 +67,7 @@ impl Shared {
             }],
             arguments: assigned.apt.clone(),
             directory: "/".into(),
-            environment: BTreeMap::from([("PATH".to_owned(), "/usr/sbin:/usr/bin".to_owned())]),
+            environment: for_own_script(&assigned.subject, "/usr/sbin:/usr/bin"),
             secrets: Secrets::default(),
             ..scripts
         };

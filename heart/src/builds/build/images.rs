@@ -18,6 +18,7 @@ use super::{Scripts, Shared, aborted, blocking, dockerfile};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{IMAGES, StoredImage, needs_sandbox, unusable};
+use crate::process::environment::for_own_script;
 use crate::process::shim::Secrets;
 use crate::sandbox::UserRange;
 
@@ -140,11 +141,9 @@ impl Shared {
         let (stage, values) = ((file.as_str(), target.as_deref()), values.collect());
         let rewritten = dockerfile::adapt(directory, stage, values, registries).await?;
         sandbox.mounts.extend(rewritten);
+        let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
+        variables.extend(for_own_script(&assigned.subject, path));
         variables.extend([
-            (
-                "PATH".to_owned(),
-                "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin".to_owned(),
-            ),
             ("PM_LOGINS".to_owned(), logins(registries)),
             ("PM_REGISTRIES".to_owned(), mirrors(registries)),
         ]);

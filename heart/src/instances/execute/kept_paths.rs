@@ -1,6 +1,5 @@
 //! Runs the steps that prepare kept paths, before a process starts. `keep` has the overview.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -20,10 +19,11 @@ use crate::instances::keep::recover::{FileWriter, Recovery};
 use crate::instances::keep::{blocking, disk};
 use crate::instances::sandbox_planner::SandboxInputs;
 use crate::machine::directories::WorkDirectory;
-use crate::process::environment::ProcessPaths;
+use crate::process::environment::{ProcessPaths, for_own_script};
 use crate::process::runs;
 use crate::process::script::Scripts;
 use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
+use crate::sandbox::MemoryRank;
 use crate::sandbox::{DataDirectories, KeptMounts, Priority, chown_all};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
@@ -167,6 +167,7 @@ impl KeepSetup<'_> {
                 run: format!("{}.keep", self.run),
                 limits: Limits::default(),
                 priority: Priority::Serving,
+                rank: MemoryRank::Application,
                 mounts: data.mounts().collect(),
             })
         });
@@ -183,7 +184,7 @@ impl KeepSetup<'_> {
             instance: self.instance,
             run_directory: self.directory.keep_run(),
             directory: ProcessPaths::of(self.home, files).home,
-            environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
+            environment: for_own_script(self.subject, "/usr/bin:/bin"),
             secrets: Secrets::default(),
             log_directory: self.directory.log(),
             log_limits: self.log_limits,

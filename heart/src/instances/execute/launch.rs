@@ -29,7 +29,8 @@ use crate::process::ending;
 use crate::process::environment::{self, ProcessPaths};
 use crate::process::script::{STARTUP_TIMEOUT, Scripts};
 use crate::process::shim::{Lease, ProcessRecord, Secrets, Specification, Streams};
-use crate::runtimes::{NodeRuntime, Start};
+use crate::runtimes::{NodeRuntime, SERVER_PREFIX, Start};
+use crate::sandbox::MemoryRank;
 use crate::sandbox::{DataDirectories, KeptMounts, Mount, PM, Priority, Sandbox, UserRange};
 
 /// One start of an instance.
@@ -96,6 +97,16 @@ impl Launch {
         match self.one_off {
             Some(_) => Priority::Background,
             None => Priority::Serving,
+        }
+    }
+
+    fn rank(&self) -> MemoryRank {
+        // Older pacemakers do not mark servers.
+        let plugin = self.assigned.runtime.plugin.as_str();
+        if self.assigned.is_server || plugin.starts_with(SERVER_PREFIX) {
+            MemoryRank::Server
+        } else {
+            MemoryRank::Application
         }
     }
 
@@ -286,6 +297,7 @@ impl Shared {
                 run: format!("{}.{}", assigned.id, launch.run),
                 limits,
                 priority: launch.priority(),
+                rank: launch.rank(),
                 mounts: data.mounts().chain(all_files).chain(others).collect(),
             })
         });

@@ -32,16 +32,16 @@ pub(super) struct InitProcess {
 
 impl InitProcess {
     /// Creates a new PID namespace for all future children of the calling shim.
-    pub(super) fn begin(sandbox: &Sandbox) -> io::Result<Self> {
+    pub(super) fn begin(sandbox: &Sandbox, title: &str) -> io::Result<Self> {
         if sandbox.runs_init() {
-            let init = Self::fork()?;
+            let init = Self::fork(title)?;
             return sandbox.begin().map(|()| init);
         }
         sandbox.begin()?;
-        Self::fork()
+        Self::fork(title)
     }
 
-    fn fork() -> io::Result<Self> {
+    fn fork(title: &str) -> io::Result<Self> {
         let (end, liveness_pipe) = pipe_with(PipeFlags::CLOEXEC)?;
         match fork::fork()? {
             ForkSide::Parent(process) => Ok(Self {
@@ -49,6 +49,7 @@ impl InitProcess {
                 liveness_pipe,
             }),
             ForkSide::Child => {
+                super::title::set(title);
                 // On an error, the keeper ends, and the shim's next step fails.
                 wait_for_close(&end).ok();
                 fork::end()

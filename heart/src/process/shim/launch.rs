@@ -25,8 +25,9 @@ use super::network::WaitingForwarder;
 use super::record::ProcessRecord;
 use super::specification::{RUN_VARIABLE, Specification, StoredSpecification};
 use super::streams::Streams;
+use super::title;
 use crate::machine::processes::ProcessIdentity;
-use crate::sandbox::{Group, Sandbox};
+use crate::sandbox::{Group, PM, Sandbox};
 
 /// The search path if the environment has no `PATH`, as in the C library.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
@@ -47,6 +48,7 @@ pub(super) struct LaunchedProcess {
 /// Starts the application of a run. The caller must be a shim. An error is a sentence for the user.
 pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, String> {
     let specification = &stored.specification;
+    title::set(&title::of("pm-shim", specification));
     let lease = check_lease(specification)?;
     let describe = |error: io::Error| {
         let program = specification.arguments.first();
@@ -57,7 +59,7 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
     let plan = Plan::new(stored).map_err(describe)?;
     let sandbox = specification.sandbox.as_ref();
     let prepared = sandbox
-        .map(prepare)
+        .map(|sandbox| prepare(sandbox, specification))
         .transpose()
         .map(Option::unwrap_or_default);
     let started =
@@ -84,7 +86,7 @@ struct Namespaces {
 }
 
 /// Prepares what a sandbox needs before a process enters it.
-fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
+fn prepare(sandbox: &Sandbox, specification: &Specification) -> io::Result<Namespaces> {
     let users = super::users::namespace(sandbox)?;
     if sandbox.beside.is_some() {
         // This process ends with process 1 of the instance.
@@ -96,9 +98,12 @@ fn prepare(sandbox: &Sandbox) -> io::Result<Namespaces> {
     let forwarder = sandbox
         .network
         .as_ref()
-        .map(WaitingForwarder::fork)
+        .map(|network| WaitingForwarder::fork(network, &title::of("pm-forwarder", specification)))
         .transpose()?;
-    let init = Some(InitProcess::begin(sandbox)?);
+    let init = Some(InitProcess::begin(
+        sandbox,
+        &title::of("pm-keeper", specification),
+    )?);
     forwarder.map(WaitingForwarder::connect).transpose()?;
     Ok(Namespaces { init, users })
 }
@@ -227,13 +232,17 @@ impl Plan {
         let mut variables = specification.environment.clone();
         variables.extend(specification.secrets.variables.clone());
         let arguments = specification.arguments.iter();
-        let arguments: Vec<String> = arguments
+        let mut arguments: Vec<String> = arguments
             .flat_map(|argument| fill_argument(argument, &variables))
             .collect();
-        let Some(program) = arguments.first() else {
+        let Some(program) = arguments.first().cloned() else {
             let message = "the command is empty";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         };
+        // A command with a caller keeps its name, which its messages show.
+        if program == PM && specification.streams.is_none() {
+            arguments[0] = title::of("pm", specification);
+        }
         let environment = variables
             .iter()
             .filter(|(name, _)| *name != RUN_VARIABLE && !name.starts_with(VALUE_PREFIX))
@@ -241,7 +250,7 @@ impl Plan {
             .chain([format!("{RUN_VARIABLE}={}", stored.marker)]);
         Ok(Self {
             directory: specification.directory.clone(),
-            programs: texts(programs(program, specification))?,
+            programs: texts(programs(&program, specification))?,
             arguments: texts(arguments)?,
             environment: texts(environment)?,
         })

@@ -28,10 +28,11 @@ pub(super) struct WaitingForwarder(UnixStream);
 
 impl WaitingForwarder {
     /// Forks the forwarder of the calling shim, which must still be in the machine's namespaces.
-    pub(super) fn fork(network: &Network) -> io::Result<Self> {
+    pub(super) fn fork(network: &Network, title: &str) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let shim = std::process::id();
         if let ForkSide::Child = fork::fork()? {
+            super::title::set(title);
             // After the start, the heart notices the end of the forwarder by its port.
             forward(network, shim, &theirs).ok();
             fork::end()

@@ -141,6 +141,7 @@ impl Spawner {
         let process = Command::new(program)
             .arg0(&self.shim_program)
             .args(&self.arguments)
+            .arg(" ".repeat(super::title::PADDING_BYTES))
             .env_clear()
             .current_dir("/")
             .stdin(server_end)

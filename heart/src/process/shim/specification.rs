@@ -19,7 +19,8 @@ use super::secrets::Secrets;
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use crate::machine::directories::Directories;
-use crate::sandbox::Sandbox;
+use crate::process::environment::METADATA_VARIABLE;
+use crate::sandbox::{MemoryRank, Sandbox};
 
 /// The file's name in the run directory.
 const FILE_NAME: &str = "specification.json";
@@ -71,7 +72,30 @@ pub(crate) struct StoredSpecification {
     pub(crate) log_start: u64,
 }
 
+/// The application of a run, as `PM_METADATA` names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub(crate) struct RunOwner {
+    pub(crate) workspace_stub: String,
+    pub(crate) name: String,
+}
+
 impl Specification {
+    /// The application; none for the test of the sandbox.
+    pub(crate) fn owner(&self) -> Option<RunOwner> {
+        #[derive(Deserialize)]
+        struct Metadata {
+            application: RunOwner,
+        }
+        let metadata = serde_json::from_str::<Metadata>(self.environment.get(METADATA_VARIABLE)?);
+        metadata.ok().map(|metadata| metadata.application)
+    }
+
+    /// True for the commands of a build, in a sandbox.
+    pub(crate) fn is_build(&self) -> bool {
+        let rank = self.sandbox.as_ref().and_then(|sandbox| sandbox.rank);
+        rank == Some(MemoryRank::Build)
+    }
+
     /// The parent of the application's directories, if its sandbox shows any.
     pub(crate) fn data_directory(&self) -> Option<&Path> {
         let sandbox = self.sandbox.as_ref()?;

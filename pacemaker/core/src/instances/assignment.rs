@@ -136,6 +136,7 @@ impl State {
             services,
             // A managed server has a port, although no router uses it.
             standalone: spec.standalone && application.serves.is_none(),
+            is_server: application.serves.is_some(),
             // Before protocol version 3, only managed servers ran without a lease.
             exclusive: self.needs_lease(version, spec) && application.serves.is_none(),
             home: version.home(),

@@ -81,6 +81,7 @@ impl State {
             secrets: BTreeSet::new(),
             services: BTreeMap::new(),
             standalone: true,
+            is_server: false,
             exclusive: false,
             home: Some(HOME.to_owned()),
             logs: None,
