@@ -37,6 +37,7 @@ pub(crate) fn is_in_maintenance(view: &ApplicationView) -> bool {
 pub(crate) fn failure_fields(message: &str) -> FailureFields {
     let other = message.split_once("and serves HTTP on port ");
     FailureFields {
+        used_most_memory: false,
         other_port: other.and_then(|(_, rest)| rest.split(' ').next()?.parse().ok()),
         is_on_loopback: ["listens only on 127.0.0.1:", "listens only on [::1]:"]
             .iter()

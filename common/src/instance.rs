@@ -81,6 +81,9 @@ pub struct FailureFields {
     /// True if the process listens only on a loopback address, where no requests arrive.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_loopback: bool,
+    /// True if the process was ended because its machine ran out of memory, and its application used the most.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub used_most_memory: bool,
 }
 
 impl FailureFields {

@@ -8,6 +8,7 @@ pub(crate) mod health;
 pub(crate) mod keep;
 pub(crate) mod keep_lease;
 pub mod local;
+pub(crate) mod memory;
 pub(crate) mod network;
 pub(crate) mod one_off;
 pub mod plan;

@@ -8,6 +8,7 @@ pub(crate) mod disk_space;
 pub(crate) mod disk_usage;
 pub mod kernel;
 pub(crate) mod listening;
+pub(crate) mod memory;
 pub mod ports;
 pub mod processes;
 pub(crate) mod removal;

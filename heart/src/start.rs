@@ -320,6 +320,7 @@ impl Tasks {
         tasks.spawn(self.follower.run());
         tasks.spawn(self.reporter.run());
         tasks.spawn(self.monitor.run());
+        tasks.spawn(crate::instances::memory::guard(self.executor.clone()));
         tasks.spawn(crate::instances::keep::retained::enforce_limits(
             self.executor.directories.clone(),
             self.stopping.clone(),

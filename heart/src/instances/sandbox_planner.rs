@@ -157,6 +157,11 @@ impl NodeProbe<'_> {
                 planner
                     .limitations
                     .extend(groups.missing_controllers().into_iter().map(limitation));
+                if let Err(error) = groups.limit_memory() {
+                    planner
+                        .limitations
+                        .push(format!("applications together can use all memory: {error}"));
+                }
                 planner.groups = Some(groups);
             }
             Err(reason) => planner
@@ -478,6 +483,11 @@ impl SandboxPlanner {
         } else {
             Ok(())
         }
+    }
+
+    /// The control groups of all runs, if the node has them.
+    pub(crate) const fn groups(&self) -> Option<&Groups> {
+        self.groups.as_ref()
     }
 
     /// Removes control groups whose shims were killed.

@@ -10,7 +10,7 @@ use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 
 use super::last_output;
-use super::runs::LOGGED_MARKER;
+use super::runs::{EVICTED_MARKER, LOGGED_MARKER};
 use super::shim::{
     Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
 };
@@ -58,6 +58,8 @@ pub(crate) struct End {
     pub(crate) was_cut_off: bool,
     /// True if its shim was killed too, as in a power cut: the process did not crash.
     pub(crate) was_lost: bool,
+    /// True if the agent ended it, because its application used the most memory.
+    pub(crate) was_evicted: bool,
     /// True if the end is already in the instance's log.
     pub(crate) is_logged: bool,
     run_directory: PathBuf,
@@ -77,6 +79,8 @@ impl End {
             .as_ref()
             .map_or_else(String::new, |stored| final_output_of(run_directory, stored));
         let stop_requested = record.is_some_and(|record| record.stop_requested);
+        let eviction = eviction(run_directory);
+        let was_evicted = eviction.is_some();
         let mut description = describe(record.map(|record| &record.ending));
         if let Some(lived) = record.and_then(|record| uptime(run_directory, record.at)) {
             description.push_str(&format!(" after {}", lived.rounded()));
@@ -87,7 +91,7 @@ impl End {
             if output_tail.is_empty() && stored.is_some() {
                 description.push_str(", and printed nothing");
             }
-            let cause = record.and_then(|record| cause(record, stored.as_ref()?));
+            let cause = eviction.or_else(|| cause(record?, stored.as_ref()?));
             let sandbox = stored
                 .as_ref()
                 .and_then(|stored| stored.specification.sandbox.as_ref());
@@ -108,6 +112,7 @@ impl End {
                 && record.is_some_and(|record| record.ending == Ending::Exited { code: 0 }),
             was_cut_off: record.is_some_and(|record| record.cut_off),
             was_lost: record.is_none(),
+            was_evicted,
             is_logged: run_directory.join(LOGGED_MARKER).exists(),
             run_directory: run_directory.to_owned(),
         }
@@ -198,6 +203,17 @@ fn signal_name(signal: i32) -> Option<&'static str> {
     nix::sys::signal::Signal::try_from(signal)
         .ok()
         .map(nix::sys::signal::Signal::as_str)
+}
+
+/// The cause that the agent recorded, if it has ended the run to free memory.
+fn eviction(run_directory: &Path) -> Option<String> {
+    std::fs::read_to_string(run_directory.join(EVICTED_MARKER)).ok()
+}
+
+/// The lack of memory or the limit that ended a script. Blocks.
+pub(super) fn resource_cause(run_directory: &Path, record: Option<&ExitRecord>) -> Option<String> {
+    eviction(run_directory)
+        .or_else(|| limit(record?, &StoredSpecification::read(run_directory).ok()?))
 }
 
 /// The likely cause of such an end.

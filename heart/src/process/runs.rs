@@ -32,6 +32,9 @@ const KILL_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often to try to cancel a start without a response; each failed attempt takes some seconds.
 const CANCEL_TRIES: usize = 3;
 
+/// The file in a run directory that says why the agent has ended the run to free memory.
+pub(crate) const EVICTED_MARKER: &str = "evicted";
+
 /// Starts shims; cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Runs {
@@ -91,7 +94,7 @@ fn launch(
         let text = format!("could not write the specification of the process: {error}");
         failure(FailureCode::Disk, text)
     };
-    for marker in [PASSED_MARKER, LOGGED_MARKER] {
+    for marker in [PASSED_MARKER, LOGGED_MARKER, EVICTED_MARKER] {
         remove_if_present(&run_directory.join(marker)).map_err(disk)?;
     }
     let request = specification.write(run_directory).map_err(disk)?;

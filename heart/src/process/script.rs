@@ -17,7 +17,7 @@ use host::set_owner;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::ending::{describe, missing_users};
+use super::ending::{describe, missing_users, resource_cause};
 use super::last_output;
 use super::runs::{self, Runs};
 use super::shim::{
@@ -218,15 +218,17 @@ impl Scripts<'_> {
                 "the commands were stopped, because this node lost its connection to the pacemakers",
             ));
         }
-        let ending = record.map(|record| record.ending);
-        if ending == Some(Ending::Exited { code: 0 }) {
+        let ending = record.as_ref().map(|record| &record.ending);
+        if ending == Some(&Ending::Exited { code: 0 }) {
             return Ok(());
         }
         let subject = match self.code {
             FailureCode::Exited => "it",
             _ => "the script",
         };
-        let text = format!("{subject} {}", describe(ending.as_ref()));
+        let mut text = format!("{subject} {}", describe(ending));
+        let cause = resource_cause(&self.run_directory, record.as_ref());
+        text.extend(cause.map(|cause| format!(": {cause}")));
         Err(failure(self.code, text))
     }
 }

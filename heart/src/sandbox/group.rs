@@ -7,6 +7,8 @@
 //! Each heart has a directory there ([`Groups`]), and each run has a [`Group`] in it, which its shim creates and
 //! removes. If a shim was killed, the heart removes the group.
 
+mod memory;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;

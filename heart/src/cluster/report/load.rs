@@ -10,6 +10,7 @@ use common::assignment::Load;
 use parking_lot::Mutex;
 
 use crate::machine::control_groups::ROOT;
+use crate::machine::memory::meminfo_field;
 
 /// The lifetime of a reading of memory and processors. It takes a dozen files, and reports and statistics together
 /// ask three times a second. Just under a second, so that each second of the statistics has its own.
@@ -38,21 +39,13 @@ fn read_memory_and_processors() -> Load {
     let bounded =
         |machine: u64, group: Option<u64>| group.map_or(machine, |group| group.min(machine));
     Load {
-        memory_total: bounded(memory_field(&memory, "MemTotal:"), group.limit),
-        memory_available: bounded(memory_field(&memory, "MemAvailable:"), group.available),
+        memory_total: bounded(meminfo_field(&memory, "MemTotal:"), group.limit),
+        memory_available: bounded(meminfo_field(&memory, "MemAvailable:"), group.available),
         cpus: std::thread::available_parallelism()
             .map_or(1, |count| u32::try_from(count.get()).unwrap_or(u32::MAX)),
         load_milli: load_milli(&load),
         disk_available: 0,
     }
-}
-
-/// The value in bytes of a line such as `MemTotal:   16384 kB`.
-fn memory_field(text: &str, name: &str) -> u64 {
-    text.lines()
-        .find_map(|line| line.strip_prefix(name))
-        .and_then(|rest| rest.split_ascii_whitespace().next()?.parse::<u64>().ok())
-        .map_or(0, |kibibytes| kibibytes.saturating_mul(1024))
 }
 
 /// The one-minute average, `0.42 …`, times 1000.
@@ -74,9 +67,9 @@ mod tests {
     fn kernel_statistics_files_are_parsed() {
         let memory = "MemTotal:       16384 kB\nMemFree: 1 kB\nMemAvailable:    8192 kB\n";
 
-        assert_eq!(memory_field(memory, "MemTotal:"), 16 << 20);
-        assert_eq!(memory_field(memory, "MemAvailable:"), 8 << 20);
-        assert_eq!(memory_field(memory, "Absent:"), 0);
+        assert_eq!(meminfo_field(memory, "MemTotal:"), 16 << 20);
+        assert_eq!(meminfo_field(memory, "MemAvailable:"), 8 << 20);
+        assert_eq!(meminfo_field(memory, "Absent:"), 0);
         assert_eq!(load_milli("0.42 0.50 0.61 1/300 4242"), 420);
         assert_eq!(load_milli("12.05 0 0"), 12_050);
         assert_eq!(load_milli(""), 0);

@@ -274,9 +274,10 @@ impl Supervision {
         };
         let has_crashed = !end.was_lost;
         let failure = fault.or_else(|| has_crashed.then(|| failure(FailureCode::Exited, ended)));
-        let failure = failure.map(|failure| Failure {
-            output_tail: end.output_tail.clone(),
-            ..failure
+        let failure = failure.map(|mut failure| {
+            failure.output_tail.clone_from(&end.output_tail);
+            failure.fields.used_most_memory = end.was_evicted;
+            failure
         });
         let was_cut_off = end.was_cut_off;
         if end.has_succeeded {

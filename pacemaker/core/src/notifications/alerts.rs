@@ -356,7 +356,9 @@ impl State {
             let failure = instances().find_map(|one| one.seen.failure.as_ref());
             let crashed = failure.map(|failure| failure.message.clone());
             let (summary, reason) =
-                if instances().any(|one| one.seen.restarts >= RESTARTS_THRESHOLD) {
+                if failure.is_some_and(|failure| failure.fields.used_most_memory) {
+                    ("used too much memory", crashed.unwrap_or_default())
+                } else if instances().any(|one| one.seen.restarts >= RESTARTS_THRESHOLD) {
                     ("keeps restarting", crashed.unwrap_or_default())
                 } else if is_down {
                     (

@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use crate::machine::control_groups::{number, second_version, used_memory, v1_paths};
+use crate::machine::memory::limit_file;
 
 /// Version 1 shows a number near this if there is no limit.
 const UNLIMITED: u64 = 1 << 62;
@@ -44,11 +45,7 @@ impl Memory {
 
 /// The limit and the free memory of a group, if it has a limit.
 fn limit_and_available(group: &Path, version: u32) -> Option<(u64, u64)> {
-    let file = match version {
-        2 => "memory.max",
-        _ => "memory.limit_in_bytes",
-    };
-    let limit = number(&group.join(file)).filter(|limit| *limit < UNLIMITED)?;
+    let limit = number(&group.join(limit_file(version))).filter(|limit| *limit < UNLIMITED)?;
     let used = used_memory(group, version).unwrap_or(0);
     Some((limit, limit.saturating_sub(used)))
 }
