@@ -14,6 +14,7 @@
 //!
 //! The sandbox of an image has the image as its root instead (`image`), and a range of users (`users`).
 
+pub(crate) mod apparmor;
 mod apt;
 mod beside;
 pub(crate) mod build;
@@ -238,6 +239,7 @@ impl Sandbox {
     fn set_up(&self, users: Option<&fs::File>) -> io::Result<()> {
         // The umask of a system service may exclude all other users.
         rustix::process::umask(Mode::from_raw_mode(0o022));
+        apparmor::enter_at_exec();
         if let Some(rank) = self.rank {
             rank.apply();
         }

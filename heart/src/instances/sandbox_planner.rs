@@ -26,7 +26,7 @@ use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
 use crate::sandbox::build::SITE;
 use crate::sandbox::group::Groups;
 use crate::sandbox::{
-    Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, chown_all, quota,
+    Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, apparmor, chown_all, quota,
 };
 
 /// Directories for temporary files; the last one is where Debian's PHP stores sessions.
@@ -178,6 +178,11 @@ impl NodeProbe<'_> {
                     "disk space is measured, but not limited by quotas: {error}"
                 )),
             }
+        }
+        if let Err(error) = apparmor::load_profile() {
+            planner.limitations.push(format!(
+                "the machine's AppArmor profiles apply to programs in sandboxes: {error}"
+            ));
         }
         let mut reasons = Vec::new();
         for files in [assignment::Files::Layered, assignment::Files::Copied] {
