@@ -24,6 +24,7 @@ mod endpoint;
 pub mod git;
 pub mod imports;
 pub mod instances;
+pub mod isolation;
 pub mod jobs;
 pub mod keep;
 pub mod log_drains;

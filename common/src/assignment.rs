@@ -17,6 +17,7 @@ use crate::id::{
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, InstanceGoal, InstanceState};
+use crate::isolation::Boundary;
 use crate::log_drain::{AssignedLogDrain, LogDrainStatus};
 use crate::network::Network;
 use crate::peers::AssignedNetwork;
@@ -64,6 +65,9 @@ pub struct Assignment {
     /// The only networks that may reach the ports of instances; empty if the ports are open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub admitted: Vec<Network>,
+    /// The limits of confined networks; none until an administrator has decided on isolation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub boundary: Option<Boundary>,
 }
 
 /// Precedes the number of deletions in the name of a directory. Service names cannot contain it.
@@ -160,6 +164,9 @@ pub struct AssignedInstance {
     /// Its own network, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<AssignedNetwork>,
+    /// True if its system calls are filtered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub filters_calls: bool,
     /// The limits for its application's logs, if they are not the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logs: Option<LogRetention>,
@@ -322,6 +329,9 @@ pub struct AssignedBuild {
     /// Its own network, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<AssignedNetwork>,
+    /// True if its system calls are filtered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub filters_calls: bool,
     /// True if the build begins with an empty cache.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_clean: bool,
@@ -580,6 +590,9 @@ pub struct RouterReport {
     /// The TCP ports of applications on which it cannot listen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_ports: Vec<u16>,
+    /// The TCP ports of applications on which it listens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tcp_ports: Vec<u16>,
     /// The router's protocol version.
     #[serde(
         rename = "release",

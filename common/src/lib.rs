@@ -28,6 +28,7 @@ pub mod frames;
 pub mod freeze;
 pub mod id;
 pub mod instance;
+pub mod isolation;
 pub mod job;
 pub mod join_token;
 pub mod launch;

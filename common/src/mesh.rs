@@ -55,6 +55,9 @@ pub struct TunnelStatus {
     pub failure: Option<String>,
     /// The ports of instances that still have unencrypted connections from other nodes.
     pub plain_ports: BTreeSet<u16>,
+    /// All addresses of the node's interfaces, which confined networks must not reach.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub addresses: BTreeSet<IpAddr>,
 }
 
 impl Mesh {

@@ -22,6 +22,15 @@ pub struct AssignedNetwork {
     pub peers: Vec<Peer>,
     /// The types that must be ready before it starts.
     pub after: Vec<InstanceTypeName>,
+    /// True if it is within the cluster's [`Boundary`](crate::isolation::Boundary).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confined: bool,
+    /// True if its program listens on the allocated port, because only isolation gives it an own network.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_allocated_port: bool,
+    /// Offered servers that it reaches at their own addresses, even on a node. Each is `HOST:PORT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offered_servers: Vec<String>,
 }
 
 /// A type or a service, as a process in its own network reaches it.

@@ -156,6 +156,7 @@ fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn 
         instance_ports: (20_000, 30_000),
         tcp_ports: Vec::new(),
         has_veth: true,
+        confined: None,
         heart: config.data_dir.clone(),
         directory: config.data_dir.clone(),
     });

@@ -4,13 +4,15 @@
 //! so they return at once if a reload of the machine's firewall removes them. `tables` has our rules, and
 //! `other_firewalls` the exceptions that ufw, Docker and firewalld need.
 
+mod forwarding;
 mod other_firewalls;
 pub(crate) mod tables;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
-use std::{fs, io};
 
 use common::assignment::Assignment;
 use common::id::InstanceId;
@@ -22,13 +24,13 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
+pub(crate) use self::tables::Family;
 use self::tables::Table;
 use crate::config::Config;
+use crate::machine::addresses::has_ipv6_route;
 use crate::machine::directories::Directories;
-use crate::machine::processes::ProcessIdentity;
 use crate::machine::tools::find_tool;
 
-const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 /// The bit of `NFNLGRP_NFTABLES`.
 const NFTABLES_GROUP: u32 = 1 << 6;
 /// The time between two checks without a reported change: the kernel reports none for sysctls and the old iptables.
@@ -44,8 +46,9 @@ pub(crate) struct Firewall {
     /// The directory of the tunnel, which keeps a copy of the rules.
     tunnel: PathBuf,
     state: Mutex<FirewallState>,
-    /// A separate lock, so that a slow `firewall-cmd` does not delay ordinary instances.
-    has_own_networks: Mutex<bool>,
+    /// The families in which own networks are let out. A separate lock, so that a slow `firewall-cmd` does not delay
+    /// ordinary instances.
+    forwarded: Mutex<Vec<Family>>,
     failure: watch::Sender<Option<String>>,
 }
 
@@ -67,7 +70,7 @@ impl Firewall {
             forwarding_record: Directories::new(config.data_dir.clone()).forwarding_record(),
             tunnel: tunnel_directory(&config.data_dir),
             state: Mutex::default(),
-            has_own_networks: Mutex::default(),
+            forwarded: Mutex::default(),
             failure: watch::Sender::default(),
         }
     }
@@ -101,13 +104,22 @@ impl Firewall {
     }
 
     /// Lets own networks out, from now on.
-    pub(crate) fn masquerade(&self) -> io::Result<()> {
-        let mut has_own_networks = self.has_own_networks.lock();
-        if !*has_own_networks && geteuid().is_root() {
-            self.apply_forwarding()?;
-            *has_own_networks = true;
+    pub(crate) fn masquerade(&self, family: Family) -> io::Result<()> {
+        let mut forwarded = self.forwarded.lock();
+        if !forwarded.contains(&family) && geteuid().is_root() {
+            forwarding::apply(family, &self.forwarding_record, &self.tunnel)?;
+            forwarded.push(family);
         }
         Ok(())
+    }
+
+    /// Lets own networks out over IPv6 too, if the machine has it. Returns true if they can use it.
+    pub(crate) fn offer_ipv6(&self) -> bool {
+        static WARNING: Once = Once::new();
+        let warn = |error: &io::Error| {
+            WARNING.call_once(|| tracing::warn!(%error, "could not let own networks out over IPv6: they use only IPv4"));
+        };
+        has_ipv6_route() && self.masquerade(Family::V6).inspect_err(warn).is_ok()
     }
 
     /// Restores the rules that another program has removed.
@@ -116,12 +128,10 @@ impl Firewall {
         state.installed.take_if(|table| !table.is_empty());
         self.apply_ports(&mut state);
         drop(state);
-        let has_own_networks = *self.has_own_networks.lock();
-        if has_own_networks {
-            self.apply_forwarding()
-        } else {
-            Ok(())
-        }
+        let forwarded = self.forwarded.lock().clone();
+        forwarded
+            .into_iter()
+            .try_for_each(|family| forwarding::apply(family, &self.forwarding_record, &self.tunnel))
     }
 
     fn apply_ports(&self, state: &mut FirewallState) {
@@ -146,30 +156,6 @@ impl Firewall {
         self.failure
             .send_replace(failure.filter(|_| !state.admitted.is_empty()));
     }
-
-    fn apply_forwarding(&self) -> io::Result<()> {
-        Table::own_networks().install()?;
-        Table::own_networks().save(&self.tunnel.join("own-networks.nft"));
-        let boot_id = ProcessIdentity::current()?.boot_id;
-        let is_off = fs::read_to_string(FORWARDING)?.trim() == "0";
-        if is_off {
-            fs::write(
-                &self.forwarding_record,
-                format!("{boot_id} {}", interfaces()?.join(" ")),
-            )?;
-        }
-        let record = fs::read_to_string(&self.forwarding_record).unwrap_or_default();
-        if let Some(interfaces) = record.strip_prefix(&boot_id) {
-            Table::no_transit(&interfaces.split_whitespace().collect::<Vec<_>>()).install()?;
-        }
-        if is_off {
-            fs::write(FORWARDING, "1")?;
-        }
-        if let Err(error) = other_firewalls::allow_own_networks() {
-            tracing::warn!(%error, "could not let own networks pass the machine's firewall");
-        }
-        Ok(())
-    }
 }
 
 /// The reason why this process cannot change the firewall.
@@ -181,19 +167,6 @@ pub(crate) fn obstacle() -> Option<&'static str> {
     } else {
         Some("its agent is not root")
     }
-}
-
-/// The machine's network cards, without the bridges and tunnels of programs that may need forwarding themselves.
-fn interfaces() -> io::Result<Vec<String>> {
-    let entries = fs::read_dir("/proc/sys/net/ipv4/conf")?.flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names
-        .filter(|name| {
-            ["en", "eth", "bond", "vlan", "wl"]
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
-        })
-        .collect())
 }
 
 /// The kernel's reports of changes in nftables. Without root, there are none.

@@ -1,5 +1,6 @@
 //! The machine below the heart: its clock, disk, ports and processes.
 
+pub(crate) mod addresses;
 pub(crate) mod clock;
 pub(crate) mod control_groups;
 pub(crate) mod directories;

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::process::TunnelProcess;
 use crate::firewall::{self, tables::Table};
+use crate::machine::addresses::own_addresses;
 
 /// The pauses after failed requests to the pacemakers.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
@@ -144,6 +145,10 @@ impl TunnelKeeper {
         }
         self.status.is_encrypting = mesh.wants_encryption && failure.is_none();
         self.status.failure = failure;
+        match blocking(own_addresses).await {
+            Ok(addresses) => self.status.addresses = addresses,
+            Err(error) => tracing::warn!(%error, "could not list the addresses of this machine"),
+        }
     }
 
     async fn apply(&mut self, mesh: &Arc<Mesh>) -> io::Result<()> {

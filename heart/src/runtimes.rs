@@ -295,7 +295,7 @@ pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
 
 /// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
 #[must_use]
-pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
+pub fn offered(isolation: crate::config::Isolation) -> BTreeMap<PluginName, Vec<String>> {
     let offered = runtimes().map(|runtime| {
         let installed = installed::versions(runtime.name());
         let mut versions = match runtime.versions() {
@@ -306,7 +306,8 @@ pub fn offered() -> BTreeMap<PluginName, Vec<String>> {
         versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
             versions.extend(
-                crate::packages::image::abilities().map(|ability| ability.version().to_owned()),
+                crate::packages::image::abilities(isolation)
+                    .map(|ability| ability.version().to_owned()),
             );
         }
         let name = PluginName::parse(runtime.name());

@@ -42,6 +42,7 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
         admitted: Vec::new(),
+        boundary: None,
         log_drains: Vec::new(),
     }
 }
@@ -50,6 +51,7 @@ pub(crate) fn assignment(instances: Vec<AssignedInstance>) -> Assignment {
 pub(crate) fn instance(id: u64) -> AssignedInstance {
     AssignedInstance {
         network: None,
+        filters_calls: false,
         id: InstanceId(id),
         goal: InstanceGoal::Running,
         subject: subject(),
@@ -102,6 +104,7 @@ pub(crate) fn health() -> HealthSpec {
 pub(crate) fn build(job: u64) -> AssignedBuild {
     AssignedBuild {
         network: None,
+        filters_calls: false,
         images: Vec::new(),
         apt: Vec::new(),
         job: JobId(job),

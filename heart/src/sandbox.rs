@@ -28,6 +28,7 @@ mod priority;
 pub(crate) mod quota;
 mod rank;
 mod read_only;
+mod system_calls;
 mod users;
 
 use std::os::unix::fs::fchown;
@@ -41,6 +42,7 @@ use rustix::fs::Mode;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
+use self::system_calls::CallFilter;
 use crate::machine::directories::LAYER_FILES;
 use crate::machine::processes::ProcessIdentity;
 use crate::sandbox::network::Network;
@@ -118,6 +120,9 @@ pub struct Sandbox {
     /// Its importance when memory runs out; none if an older heart has started it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rank: Option<MemoryRank>,
+    /// True if its system calls are filtered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub filters_calls: bool,
 }
 
 /// The files of a package.
@@ -233,7 +238,19 @@ impl Sandbox {
     /// Says which part could not be set up.
     pub(crate) fn enter(&self, users: Option<&fs::File>) -> io::Result<()> {
         self.set_up(users)
+            .and_then(|()| self.filter_calls())
             .map_err(with_context("could not build its sandbox"))
+    }
+
+    fn filter_calls(&self) -> io::Result<()> {
+        let filter = match &self.users {
+            _ if !self.filters_calls => return Ok(()),
+            Some(users) if users.may_mount => CallFilter::ImageBuild,
+            _ => CallFilter::Application,
+        };
+        filter
+            .install()
+            .map_err(with_context("the filter of system calls"))
     }
 
     fn set_up(&self, users: Option<&fs::File>) -> io::Result<()> {

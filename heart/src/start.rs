@@ -335,6 +335,11 @@ impl Tasks {
             self.main_loop.assignments.clone(),
             self.stopping.clone(),
         ));
+        tasks.spawn(crate::instances::network::follow_boundary(
+            self.executor.directories.boundary(),
+            self.main_loop.assignments.clone(),
+            self.stopping.clone(),
+        ));
         tasks.spawn(self.main_loop.run());
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.stopping.cancel();

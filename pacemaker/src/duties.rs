@@ -9,6 +9,7 @@ pub(crate) mod crowded_disks;
 pub(crate) mod expiries;
 pub(crate) mod health;
 pub(crate) mod images;
+pub(crate) mod isolation;
 pub(crate) mod notifications;
 pub(crate) mod repositories;
 pub(crate) mod runner;

@@ -30,6 +30,7 @@ mod hooks;
 mod hostnames;
 mod images;
 mod imports;
+mod isolation;
 mod jobs;
 mod join;
 mod keep;

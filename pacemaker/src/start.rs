@@ -34,6 +34,7 @@ use crate::duties::certificates::{CertificateIssuer, RenewalInformation};
 use crate::duties::crons::{self, CronParts};
 use crate::duties::crowded_disks::CrowdedDisks;
 use crate::duties::expiries::Expiries;
+use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
 use crate::duties::repositories::{AbandonedPreviews, OutdatedPreviews, Repositories};
 use crate::duties::runner::DutyLoop;
@@ -251,6 +252,9 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     tasks.spawn(duties.clone().run(Expiries {
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),
+    }));
+    tasks.spawn(duties.clone().run(IsolationRestarts {
+        proposer: proposer.clone(),
     }));
     tasks.spawn(duties.clone().run(Canaries {
         proposer: proposer.clone(),

@@ -93,6 +93,11 @@ fn build_report(
     let routes = tables.applied();
     let newest = tables.current.load();
     let now = Instant::now();
+    let (tcp_ports, closed_ports) = {
+        let listeners = tables.tcp_listeners();
+        let ports = listeners.keys().copied();
+        ports.partition(|port| listeners[port].is_some())
+    };
     RouterReport {
         troubles: newest
             .backends
@@ -109,11 +114,8 @@ fn build_report(
         in_flight: tables.with_registry(|registry| registry.draining(routes)),
         reached: reachability(&newest.backends),
         ports: Some(ports),
-        closed_ports: tables
-            .tcp_listeners()
-            .iter()
-            .filter_map(|(port, listener)| listener.is_none().then_some(*port))
-            .collect(),
+        closed_ports,
+        tcp_ports,
         protocol: ProtocolVersion::CURRENT,
     }
 }

@@ -285,7 +285,11 @@ impl Start<'_> {
         if self.plan.roles.contains(&Role::Heart) {
             roles.watch(
                 "search for programs",
-                tokio::spawn(membership.clone().follow_programs()),
+                tokio::spawn(
+                    membership
+                        .clone()
+                        .follow_programs(self.plan.sandboxes.isolation),
+                ),
             );
         }
         let following = membership.follow_pacemakers();

@@ -135,6 +135,9 @@ pub struct RulesView {
     pub preflights: bool,
     /// The instance types whose current manifest restricts access too.
     pub restricted_types: Vec<String>,
+    /// True if other applications can connect to its instances past these rules, because they are not isolated.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_open_to_neighbors: bool,
     /// The maintenance in progress.
     pub maintenance: Option<Maintenance>,
     /// The statuses with a custom page.

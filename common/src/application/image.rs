@@ -52,6 +52,8 @@ pub enum Capability {
     Apt,
     /// Running images with the parameters of [`ContainerSpec`].
     Compose,
+    /// Confining the networks and the system calls of applications.
+    Isolation,
 }
 
 impl Capability {
@@ -64,6 +66,7 @@ impl Capability {
             Self::Buildah => "buildah",
             Self::Apt => "apt",
             Self::Compose => "compose",
+            Self::Isolation => "isolation",
         }
     }
 
@@ -76,6 +79,9 @@ impl Capability {
                 "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"
             }
             Self::Buildah => "buildah (`pm runtime add buildah`) and an agent that runs as root",
+            Self::Isolation => {
+                "a current `pm` whose agent runs as root and has sandboxes, and iproute2 and nftables (`pm runtime add network`)"
+            }
             Self::Apt => "apt-get and an agent that runs as root",
         }
     }

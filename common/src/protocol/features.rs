@@ -165,6 +165,7 @@ features! {
         RevealedVariables: "`pm env get`",
         JobStories: "the plans and comparisons of jobs",
         Deployments: "deployments with settings, which are stored together",
+        Isolation: "the isolation of applications",
     ],
 }
 

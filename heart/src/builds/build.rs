@@ -284,18 +284,7 @@ impl Shared {
         if let Some(sandbox) = &mut scripts.sandbox {
             sandbox.kept = kept_mounts;
         }
-        let process = ContainedProcess {
-            runtime: assigned.runtime.as_ref(),
-            network: assigned.network.as_ref(),
-            subject: &assigned.subject,
-            env: &assigned.env,
-            directories: &assigned.directories,
-            keep: assigned.keep.as_ref(),
-            instance_type: assigned.run.as_ref().map(|run| &run.instance_type),
-            instance: NO_INSTANCE,
-            directory,
-            port: None,
-        };
+        let process = contained(assigned, directory);
         let image = self
             .containerize(&process, scripts.sandbox.as_mut(), &mut scripts.environment)
             .await?;
@@ -356,11 +345,6 @@ impl Shared {
             cache.show(&mut environment, home.is_some());
         }
         let others = shared_directories::mounts(shared).chain(cache.iter().map(Cache::mounts));
-        let rank = if assigned.is_release || assigned.run.is_some() {
-            MemoryRank::Application
-        } else {
-            MemoryRank::Build
-        };
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
@@ -369,7 +353,8 @@ impl Shared {
                 run: format!("build.{}", assigned.job),
                 limits: self.limits_of(assigned),
                 priority: Priority::Background,
-                rank,
+                rank: rank_of(assigned),
+                filters_calls: assigned.filters_calls,
                 mounts: data.mounts().chain(others).collect(),
             })
         });
@@ -439,6 +424,33 @@ impl Shared {
                 }
             }
         }
+    }
+}
+
+const fn rank_of(assigned: &AssignedBuild) -> MemoryRank {
+    if assigned.is_release || assigned.run.is_some() {
+        MemoryRank::Application
+    } else {
+        MemoryRank::Build
+    }
+}
+
+/// A build or a command, as far as its image and its network are concerned.
+fn contained<'a>(
+    assigned: &'a AssignedBuild,
+    directory: &'a WorkDirectory,
+) -> ContainedProcess<'a> {
+    ContainedProcess {
+        runtime: assigned.runtime.as_ref(),
+        network: assigned.network.as_ref(),
+        subject: &assigned.subject,
+        env: &assigned.env,
+        directories: &assigned.directories,
+        keep: assigned.keep.as_ref(),
+        instance_type: assigned.run.as_ref().map(|run| &run.instance_type),
+        instance: NO_INSTANCE,
+        directory,
+        port: None,
     }
 }
 

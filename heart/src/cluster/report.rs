@@ -108,7 +108,7 @@ impl Reporter {
                     incarnation,
                     sequence,
                     assignment: snapshot.assignment,
-                    overloaded: overloads.check(&snapshot.instances),
+                    overloaded: overloads.check(&snapshot.instances, &self.context.directories),
                     instances: snapshot.instances,
                     builds: snapshot.builds,
                     load: load::read(self.context.directories.root()),

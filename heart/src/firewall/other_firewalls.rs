@@ -7,13 +7,20 @@ use std::io;
 
 use serde_json::Value;
 
+use super::tables::Family;
+use crate::machine::addresses::INTERFACE_PREFIX;
 use crate::machine::tools::{find_tool, run_tool};
-use crate::process::shim::INTERFACE_PREFIX;
 
 /// Adds the exceptions that are missing.
-pub(super) fn allow_own_networks() -> io::Result<()> {
-    let has_iptables = find_tool("iptables").is_some();
-    let mut result = if has_iptables { iptables() } else { Ok(()) };
+pub(super) fn allow_own_networks(family: Family) -> io::Result<()> {
+    let ip = family.name();
+    let tool = format!("{ip}tables");
+    let has_iptables = find_tool(&tool).is_some();
+    let mut result = if has_iptables {
+        iptables(&tool)
+    } else {
+        Ok(())
+    };
     let listing: Value =
         serde_json::from_str(&run_tool("nft", &["--json", "list", "chains"], "")?)?;
     let chains = listing["nftables"]
@@ -28,8 +35,10 @@ pub(super) fn allow_own_networks() -> io::Result<()> {
                 // It blocks everything on purpose, during a reload or in its panic mode.
                 [_, table, _] if table.starts_with("firewalld") => Ok(()),
                 // iptables refuses to work with a chain that nft has changed.
-                ["ip", "filter", "FORWARD"] if has_iptables => Ok(()),
-                [family @ ("ip" | "inet"), table, name] if !table.starts_with("paasmaker") => {
+                [family, "filter", "FORWARD"] if family == ip && has_iptables => Ok(()),
+                [family, table, name]
+                    if [ip, "inet"].contains(&family) && !table.starts_with("paasmaker") =>
+                {
                     nftables(&format!("{family} {table} {name}"))
                 }
                 _ => Ok(()),
@@ -40,8 +49,8 @@ pub(super) fn allow_own_networks() -> io::Result<()> {
 }
 
 /// For ufw and Docker.
-fn iptables() -> io::Result<()> {
-    let rules = run_tool("iptables", &["-w", "5", "-S", "FORWARD"], "")?;
+fn iptables(tool: &str) -> io::Result<()> {
+    let rules = run_tool(tool, &["-w", "5", "-S", "FORWARD"], "")?;
     let mut listed = rules
         .lines()
         .filter_map(|line| line.strip_prefix("-A FORWARD "));
@@ -55,7 +64,7 @@ fn iptables() -> io::Result<()> {
     let wanted = ["-i", "-o"].map(|direction| format!("{direction} {INTERFACE_PREFIX}+ -j ACCEPT"));
     for rule in wanted.iter().filter(|rule| !rules.contains(*rule)) {
         run_tool(
-            "iptables",
+            tool,
             &format!("-w 5 {position} {rule}")
                 .split(' ')
                 .collect::<Vec<_>>(),

@@ -9,8 +9,25 @@ use common::id::NodeId;
 use common::mesh::{Mesh, TunnelPorts};
 use common::network::{self, Network};
 
+use crate::machine::addresses::{INTERFACE_PREFIX, SUBNET, SUBNET_V6};
 use crate::machine::tools::run_tool;
-use crate::process::shim::{INTERFACE_PREFIX, SUBNET};
+
+/// A version of IP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    V4,
+    V6,
+}
+
+impl Family {
+    /// Its name in nftables.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::V4 => "ip",
+            Self::V6 => "ip6",
+        }
+    }
+}
 
 /// A table as it should be.
 #[derive(Debug, PartialEq, Eq)]
@@ -92,19 +109,25 @@ impl Table {
     }
 
     /// Forwards the connections of own networks under the machine's address, and none into them.
-    pub(super) fn own_networks() -> Self {
+    pub(super) fn own_networks(family: Family) -> Self {
+        // The tunnel's copy has the chains of both families in one table.
+        let (suffix, subnet) = match family {
+            Family::V4 => ("", format!("{SUBNET}/16")),
+            Family::V6 => ("6", format!("{SUBNET_V6}/64")),
+        };
+        let ip = family.name();
         let chains = format!(
-            "chain outgoing {{ type nat hook postrouting priority 100; ip saddr {SUBNET}/16 masquerade; }}
-             chain incoming {{ type filter hook forward priority 0; oifname \"{INTERFACE_PREFIX}*\" ct state new drop; }}"
+            "chain outgoing{suffix} {{ type nat hook postrouting priority 100; {ip} saddr {subnet} masquerade; }}
+             chain incoming{suffix} {{ type filter hook forward priority 0; oifname \"{INTERFACE_PREFIX}*\" ct state new drop; }}"
         );
         Self {
-            name: "ip paasmaker".to_owned(),
+            name: format!("{ip} paasmaker"),
             chains,
         }
     }
 
     /// Keeps the machine from routing between these interfaces.
-    pub(super) fn no_transit(interfaces: &[&str]) -> Self {
+    pub(super) fn no_transit(family: Family, interfaces: &[&str]) -> Self {
         let quoted: Vec<String> = interfaces
             .iter()
             .map(|name| format!("\"{name}\""))
@@ -114,7 +137,7 @@ impl Table {
         let rule = |name| format!("iifname {name} oifname != {name} oifname {{ {all} }} drop\n");
         let rules: String = quoted.iter().map(rule).collect();
         Self {
-            name: "ip paasmaker-transit".to_owned(),
+            name: format!("{} paasmaker-transit", family.name()),
             chains: format!("chain forward {{ type filter hook forward priority 0\n{rules}}}"),
         }
     }

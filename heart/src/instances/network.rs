@@ -1,23 +1,27 @@
 //! The heart's part in the networks of instances: it tells their forwarders where peers are now, and keeps the firewall
 //! up to date. `shim/network.rs` has the rest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use common::assignment::Assignment;
 use common::id::InstanceId;
+use common::isolation::Boundary;
 use common::peers::Peer;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::snapshot::Snapshot;
 use crate::cluster::follow::Assignments;
-use crate::firewall::{Firewall, RuleChanges};
+use crate::firewall::{Family, Firewall, RuleChanges};
+use crate::machine::addresses::own_addresses;
 use crate::machine::directories::{Directories, WorkDirectory};
+use crate::machine::listening::DNS_PORT;
 use crate::runtimes::server::direct;
 use crate::sandbox::Mount;
 
@@ -46,6 +50,65 @@ pub(crate) fn mount_text(
     fs::write(&path, text)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644))?;
     Ok(Mount::read(path, sandbox_path))
+}
+
+/// The addresses in the machine's list of name servers.
+pub(crate) fn name_servers() -> Vec<IpAddr> {
+    let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
+    let lines = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("nameserver"));
+    let servers: BTreeSet<IpAddr> = lines
+        .filter_map(|rest| rest.split_whitespace().next()?.parse().ok())
+        .collect();
+    servers.into_iter().collect()
+}
+
+/// Saves the cluster's boundary for the forwarders, with what this machine knows best: its present addresses, and its
+/// name servers, which may be on a node or beside the metadata. Those on the loopback interface have their own relay.
+fn write_boundary(file: &Path, mut boundary: Boundary) -> io::Result<()> {
+    boundary.closed.extend(own_addresses()?);
+    let servers = name_servers()
+        .into_iter()
+        .filter(|server| !server.is_loopback());
+    boundary
+        .open
+        .extend(servers.map(|server| SocketAddr::new(server, DNS_PORT)));
+    let text = serde_json::to_vec(&boundary)?;
+    if fs::read(file).is_ok_and(|saved| saved == text) {
+        return Ok(());
+    }
+    host::write_private(file, &text)
+}
+
+/// Keeps the boundary on disk up to date, until the heart shuts down.
+pub(crate) async fn follow_boundary(
+    file: PathBuf,
+    mut assignments: Assignments,
+    shutdown: CancellationToken,
+) {
+    let (mut ticker, mut last_error) = (host::aligned_ticker(RETRY_INTERVAL), None);
+    loop {
+        let boundary = assignments
+            .borrow_and_update()
+            .as_ref()
+            .and_then(|assignment| assignment.boundary.clone());
+        if let Some(boundary) = boundary {
+            let file = file.clone();
+            match host::blocking(move || write_boundary(&file, boundary)).await {
+                Ok(()) => last_error = None,
+                Err(error) if last_error.replace(error.kind()).is_none() => {
+                    tracing::warn!(%error, "could not update the addresses that applications must not reach: trying again");
+                }
+                Err(_) => {}
+            }
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            Ok(()) = assignments.changed() => {}
+            _ = ticker.tick() => {}
+        }
+    }
 }
 
 /// Keeps the files of peers and the gates of databases up to date, until the heart shuts down.
@@ -116,11 +179,18 @@ impl FirewallKeeper {
                     .map(|one| (one.id, one.port))
                     .collect()
             });
-            if assignment.instances.iter().any(|one| one.network.is_some()) {
-                firewall.masquerade()
-            } else {
-                Ok(())
+            let networks = || {
+                assignment
+                    .instances
+                    .iter()
+                    .filter_map(|instance| instance.network.as_ref())
+            };
+            if networks().any(|network| network.is_confined) {
+                firewall.offer_ipv6();
             }
+            networks()
+                .next()
+                .map_or(Ok(()), |_| firewall.masquerade(Family::V4))
         });
         update.await?
     }

@@ -78,6 +78,8 @@ pub(crate) struct SandboxInputs<'a> {
     pub(crate) priority: Priority,
     /// Its importance when memory runs out.
     pub(crate) rank: MemoryRank,
+    /// True if its system calls are filtered.
+    pub(crate) filters_calls: bool,
     /// Additional mounts.
     pub(crate) mounts: Vec<Mount>,
 }
@@ -147,27 +149,7 @@ impl NodeProbe<'_> {
         if planner.settings.isolation == config::Isolation::None {
             return Ok(planner);
         }
-        match Groups::prepare(&self.config.data_dir) {
-            Ok(groups) => {
-                let limitation = |controller| {
-                    format!(
-                        "`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller"
-                    )
-                };
-                planner
-                    .limitations
-                    .extend(groups.missing_controllers().into_iter().map(limitation));
-                if let Err(error) = groups.limit_memory() {
-                    planner
-                        .limitations
-                        .push(format!("applications together can use all memory: {error}"));
-                }
-                planner.groups = Some(groups);
-            }
-            Err(reason) => planner
-                .limitations
-                .push(format!("limits are not enforced: {reason}")),
-        }
+        planner.prepare_groups();
         if !geteuid().is_root() {
             let text = "applications run as the agent's user, because the agent is not root";
             planner.limitations.push(text.to_owned());
@@ -308,6 +290,26 @@ impl SandboxPlanner {
         }
     }
 
+    /// Creates the heart's control groups, and notes the limits that they cannot enforce.
+    fn prepare_groups(&mut self) {
+        let groups = match Groups::prepare(self.directories.root()) {
+            Ok(groups) => groups,
+            Err(reason) => {
+                return self
+                    .limitations
+                    .push(format!("limits are not enforced: {reason}"));
+            }
+        };
+        self.limitations.extend(groups.missing_controllers().into_iter().map(|controller| {
+            format!("`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller")
+        }));
+        if let Err(error) = groups.limit_memory() {
+            self.limitations
+                .push(format!("applications together can use all memory: {error}"));
+        }
+        self.groups = Some(groups);
+    }
+
     /// A sandbox of no application, with every feature of an ordinary one. The inner error is a sentence for people.
     fn sample(&self) -> io::Result<Result<Sandbox, String>> {
         let directory = self.directories.sandbox_probe();
@@ -326,6 +328,7 @@ impl SandboxPlanner {
             limits: Limits::default(),
             priority: Priority::Serving,
             rank: MemoryRank::Application,
+            filters_calls: false,
             mounts: Vec::new(),
         };
         Ok(self.plan(inputs).map_err(|failure| failure.message))
@@ -434,6 +437,7 @@ impl SandboxPlanner {
             users: None,
             network: None,
             rank: Some(inputs.rank),
+            filters_calls: inputs.filters_calls,
             kept: None,
             heart: heart.to_owned(),
             home: inputs.home.into(),

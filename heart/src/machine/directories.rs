@@ -140,6 +140,11 @@ impl Directories {
         self.root.join("forwarding")
     }
 
+    /// The addresses that confined networks must not reach.
+    pub(crate) fn boundary(&self) -> PathBuf {
+        self.root.join("boundary.json")
+    }
+
     pub(crate) fn peers_of(&self, instance: InstanceId) -> PathBuf {
         self.peers().join(instance.to_string())
     }
@@ -224,6 +229,11 @@ impl WorkDirectory {
 
     pub(crate) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// The file that exists while the queue of connections is full in the instance's own network.
+    pub(crate) fn overload_marker(&self) -> PathBuf {
+        self.root.join("overloaded")
     }
 
     /// A link to the tree that the instance shares with others of its version.

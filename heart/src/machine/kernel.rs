@@ -1,4 +1,10 @@
-//! Checks whether the kernel is new enough for sandboxes.
+//! Checks whether the kernel is new enough for sandboxes, and lets this process confine them.
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
 
 /// The first version with `mount_setattr`.
 const OLDEST: [u32; 2] = [5, 12];
@@ -7,6 +13,22 @@ const OLDEST: [u32; 2] = [5, 12];
 #[must_use]
 pub fn too_old() -> Option<String> {
     describe_if_old(&rustix::system::uname().release().to_string_lossy())
+}
+
+/// True if this process can create networks and mounts, and filter system calls. Root in a container often cannot.
+pub(crate) fn can_confine() -> bool {
+    static RESULT: LazyLock<bool> = LazyLock::new(|| {
+        // The new namespaces end with their thread.
+        let probe = std::thread::Builder::new().spawn(|| {
+            let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
+            unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).is_ok()
+                && mount(none, "/", none, private, none).is_ok()
+        });
+        probe.is_ok_and(|thread| thread.join().unwrap_or(false))
+            && Path::new("/proc/sys/kernel/seccomp").exists()
+            && too_old().is_none()
+    });
+    *RESULT
 }
 
 fn describe_if_old(release: &str) -> Option<String> {

@@ -28,6 +28,9 @@ pub(crate) const FAST_POLL_PERIOD: Duration = Duration::from_millis(200);
 /// … and the pause after that, because other applications take seconds.
 pub(crate) const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The port of name servers.
+pub(crate) const DNS_PORT: u16 = 53;
+
 /// What listens on a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Listener {
@@ -127,7 +130,10 @@ fn listening_sockets_in_proc(port: u16) -> io::Result<Vec<Socket>> {
 /// messages.
 pub(crate) fn ports_of(shim: &ProcessIdentity) -> BTreeSet<u16> {
     let mut found = read_tables(shim.pid).unwrap_or_default();
-    found.retain(|(_, socket)| !is_peer(socket.address));
+    // These belong to the forwarder of an own network.
+    found.retain(|(port, socket)| {
+        !(is_peer(socket.address) || *port == DNS_PORT && socket.address.is_loopback())
+    });
     let sockets: Vec<Socket> = found.iter().map(|(_, socket)| *socket).collect();
     let owned = own_sockets(&sockets, shim);
     let found = found

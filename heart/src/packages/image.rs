@@ -28,8 +28,10 @@ use rustix::process::geteuid;
 use serde::Deserialize;
 
 use self::accounts::Account;
+use crate::config::Isolation;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
+use crate::machine::kernel;
 use crate::machine::tools::find_tool;
 use crate::sandbox::{descriptor_path, open_below};
 
@@ -40,11 +42,15 @@ pub(crate) const IMAGES: &str = ".pm-images";
 pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// The abilities of this node.
-pub(crate) fn abilities() -> impl Iterator<Item = Capability> {
+pub(crate) fn abilities(isolation: Isolation) -> impl Iterator<Item = Capability> {
     let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
     [
         (Capability::Compose, true),
         (Capability::Network, supports_own_networks()),
+        (
+            Capability::Isolation,
+            isolation != Isolation::None && supports_own_networks() && kernel::can_confine(),
+        ),
         (Capability::Buildah, as_root("buildah")),
         // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.
         (
@@ -259,11 +265,12 @@ pub(crate) fn supports_own_networks() -> bool {
 /// The port of an image that names none. It is in `PORT` too.
 pub(crate) const DEFAULT_PORT: u16 = 8080;
 
-/// The port on which a program listens in its own network; none if it uses the machine's.
+/// The port on which a program listens in its own network; none if it uses the allocated one.
 pub(crate) fn own_port(
     network: Option<&AssignedNetwork>,
     directory: &WorkDirectory,
 ) -> Option<u16> {
     let image_port = || saved_config(directory).ok()?.port();
-    Some(network?.port.or_else(image_port).unwrap_or(DEFAULT_PORT))
+    let network = network.filter(|network| !network.uses_allocated_port)?;
+    Some(network.port.or_else(image_port).unwrap_or(DEFAULT_PORT))
 }

@@ -62,7 +62,6 @@ use crate::machine::processes::ProcessIdentity;
 
 pub use crate::machine::clock::BootTime;
 pub(crate) use frozen::FrozenProcesses;
-pub(crate) use interfaces::{INTERFACE_PREFIX, SUBNET};
 pub use lease::{Lease, LeaseFile};
 pub use log::LogLimits;
 pub use orphans::{cancel, kill_tree, kill_tree_of};

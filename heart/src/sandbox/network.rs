@@ -33,6 +33,22 @@ pub struct Network {
     /// The directory of the instance, with its `hosts` and the socket of its forwarder.
     #[serde(default)]
     pub directory: PathBuf,
+    /// Its limits in an isolated cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confined: Option<Confined>,
+}
+
+/// The limits of an own network in an isolated cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confined {
+    /// The file with the node's current [`Boundary`](common::isolation::Boundary).
+    pub boundary_file: PathBuf,
+    /// Further servers that it may reach, each as `HOST:PORT`.
+    pub offered_servers: Vec<String>,
+    /// The ports of its program. On the loopback interface, they never lead to the node.
+    pub own_ports: Vec<u16>,
+    /// True if it also connects out over IPv6.
+    pub has_ipv6: bool,
 }
 
 /// A name inside of a sandbox's network.

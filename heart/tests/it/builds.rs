@@ -292,6 +292,7 @@ async fn queued_build_logs_which_jobs_it_is_waiting_for() {
 fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
     AssignedBuild {
         network: None,
+        filters_calls: false,
         images: Vec::new(),
         apt: Vec::new(),
         job: JobId(3),

@@ -339,6 +339,7 @@ pub(crate) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
 pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> AssignedInstance {
     AssignedInstance {
         network: None,
+        filters_calls: false,
         id: InstanceId(id),
         goal: InstanceGoal::Running,
         subject: subject(),

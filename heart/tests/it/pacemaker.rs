@@ -94,6 +94,7 @@ impl Pacemaker {
             deleted_applications: Vec::new(),
             deleted_directories: Vec::new(),
             admitted: Vec::new(),
+            boundary: None,
             log_drains: Vec::new(),
         };
         let shared = Arc::new(Shared {

@@ -94,7 +94,7 @@ async fn each_language_that_is_installed_runs_by_its_usual_name() {
 
 /// Two versions that this machine has, such as `3.9` and `3.13`, or the only one.
 fn oldest_and_newest(plugin: &str) -> Vec<String> {
-    let offered = heart::runtimes::offered();
+    let offered = heart::runtimes::offered(heart::config::Isolation::default());
     let versions = offered.get(&PluginName::parse(plugin).unwrap());
     let versions = versions.into_iter().flatten();
     let mut minor: Vec<String> = versions
@@ -125,6 +125,7 @@ async fn build(
 ) -> (String, PackageReference) {
     let build = AssignedBuild {
         network: None,
+        filters_calls: false,
         images: Vec::new(),
         apt: Vec::new(),
         job: JobId(job),

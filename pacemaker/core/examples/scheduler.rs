@@ -118,6 +118,7 @@ impl Bench {
         };
         bench.apply(&Command::InitializeCluster(InitializeCluster {
             closes_ports: false,
+            isolates: false,
             id: "bench".to_owned(),
             hostname: "bench.test".to_owned(),
             tokens: BTreeMap::new(),

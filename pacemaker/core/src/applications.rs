@@ -8,7 +8,7 @@
 mod addresses;
 mod auto_rollback;
 pub mod autoscale;
-mod checks;
+pub(crate) mod checks;
 mod claims;
 pub(crate) mod cluster_hostname;
 mod data;

@@ -90,6 +90,7 @@ commands! {
     health::pages { RecordPages }
     health::watch { FailRelease }
     instances::moving { MoveInstance }
+    isolation::change { ChangeIsolation, ContinueIsolation }
     jobs::abort { AbortJob }
     jobs::run { StartRun }
     log_drains { AddLogDrain, RemoveLogDrain }

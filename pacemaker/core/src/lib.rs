@@ -31,6 +31,7 @@ pub mod definition;
 pub mod deployment;
 pub mod health;
 pub mod instances;
+mod isolation;
 pub mod jobs;
 pub mod limits;
 mod log_command;

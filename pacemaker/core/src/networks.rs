@@ -8,6 +8,7 @@ use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::assignment::ServiceCredentials;
 use common::credentials::{FORWARDED, address};
 use common::id::{ApplicationId, NodeId, ServiceName};
+use common::isolation::Confinement;
 use common::manifest::service::KINDS;
 use common::peers::{AssignedNetwork, Peer, PeerInstance};
 use common::replication::fails_over;
@@ -34,6 +35,20 @@ fn names(application: &Application, name: &str, aliases: &[String]) -> Vec<Strin
     [&[name.to_owned(), full_name(application, name)], aliases].concat()
 }
 
+/// The `HOST:PORT` of a bucket's endpoint, such as `https://s3.example.com`.
+fn endpoint_address(endpoint: &str) -> Option<String> {
+    let (scheme, rest) = endpoint.split_once("://")?;
+    let host = rest.split('/').next()?;
+    let has_port = host
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    Some(match scheme {
+        _ if has_port => host.to_owned(),
+        "http" => format!("{host}:80"),
+        _ => format!("{host}:443"),
+    })
+}
+
 /// True for a type that only hearts run which can wait for standalone types.
 fn is_compose(spec: &InstanceTypeSpec) -> bool {
     let image = spec.runtime.image();
@@ -51,14 +66,16 @@ impl State {
             version,
             spec,
         }: TypeRef<'_>,
+        confinement: Confinement,
         credentials: &mut ServiceCredentials,
     ) -> Option<AssignedNetwork> {
-        if !(spec.wants_network() || version.has_failover())
-            || !has_ability(
-                &self.nodes.get(&node)?.node.description,
-                Capability::Network,
-            )
-        {
+        let is_needed = spec.wants_network() || version.has_failover();
+        let is_possible = has_ability(
+            &self.nodes.get(&node)?.node.description,
+            Capability::Network,
+        );
+        // A confined process rather fails than gets the machine's network.
+        if !(confinement.network || is_needed && is_possible) {
             return None;
         }
         // A service comes before a type of the same name, because its credentials use the name.
@@ -87,7 +104,48 @@ impl State {
             names: names(application, spec.name.as_str(), &spec.sandbox.aliases),
             peers,
             after,
+            is_confined: confinement.network,
+            uses_allocated_port: !is_needed,
+            offered_servers: if confinement.network {
+                self.offered_servers(application, version, credentials)
+            } else {
+                Vec::new()
+            },
         })
+    }
+
+    /// The servers of a version's services that its processes reach at their own addresses, and not as peers.
+    fn offered_servers(
+        &self,
+        application: &Application,
+        version: &Version,
+        credentials: &ServiceCredentials,
+    ) -> Vec<String> {
+        let services = version.spec.services.iter();
+        let provided = services.filter(|service| self.is_provided(application.id, service));
+        provided
+            .filter_map(|service| credentials.get(service.name.as_str())?.reveal().as_object())
+            .filter(|known| !known.contains_key(FORWARDED))
+            .filter_map(|known| {
+                address(known).or_else(|| endpoint_address(known.get("endpoint")?.as_str()?))
+            })
+            .collect()
+    }
+
+    /// True if the cluster has written the address in a service's credentials. Otherwise, a manifest could name any.
+    fn is_provided(&self, owner: ApplicationId, service: &ServiceSpec) -> bool {
+        match self.source_of(owner, service) {
+            Source::Free => false,
+            Source::Borrowed(origin) => {
+                let lender = self.applications.get(&origin.application).into_iter();
+                let mut lent = lender.flat_map(|lender| &lender.services);
+                lent.any(|lent| {
+                    lent.name == origin.service
+                        && self.source_of(origin.application, lent) != Source::Free
+                })
+            }
+            Source::Own(_) | Source::Offered(_) | Source::Gone => true,
+        }
     }
 
     /// The same for a release command or a one-off command. The name of its own type leads to the instances too, and
@@ -96,10 +154,11 @@ impl State {
         &self,
         node: NodeId,
         command: TypeRef<'_>,
+        confinement: Confinement,
         credentials: &mut ServiceCredentials,
     ) -> Option<AssignedNetwork> {
         let application = command.application;
-        let mut network = self.network_of(node, command, credentials)?;
+        let mut network = self.network_of(node, command, confinement, credentials)?;
         let current = application.current_version().into_iter();
         let running = current.flat_map(|version| {
             version
@@ -138,7 +197,9 @@ impl State {
             .current_version()
             .filter(|_| version.untouched.contains(&spec.name))
             .unwrap_or(version);
-        let has_all_ports = spec.wants_network() || version.has_failover();
+        let has_all_ports = spec.wants_network()
+            || version.has_failover()
+            || self.confinement(application, version).network;
         let instances: Vec<PeerInstance> = self
             .serving_instances(version, spec)
             .iter()
@@ -210,6 +271,9 @@ impl State {
         all: &mut ServiceCredentials,
     ) -> Option<Peer> {
         let owner = application.id;
+        if !self.is_provided(owner, service) {
+            return None;
+        }
         let credentials = all.get_mut(service.name.as_str())?;
         let mut known = credentials.reveal().as_object()?.clone();
         let protocol = known.get("protocol")?.as_str()?;
@@ -226,9 +290,10 @@ impl State {
             }
         };
         let server_state = match self.source_of(owner, service) {
-            Source::Free => return None,
             Source::Borrowed(origin) => state_of(origin.application, &origin.service),
-            Source::Own(_) | Source::Offered(_) | Source::Gone => state_of(owner, &service.name),
+            Source::Own(_) | Source::Offered(_) | Source::Gone | Source::Free => {
+                state_of(owner, &service.name)
+            }
         };
         let (here, fails_over) = (
             self.node_summary(node)?.address,
@@ -295,6 +360,9 @@ impl Transition<'_> {
         let versions = versions.filter(|version| {
             !version.instances.is_empty()
                 && (version.has_failover()
+                    || state
+                        .instances_of(version)
+                        .any(|instance| instance.confinement.network)
                     || version
                         .spec
                         .instance_types

@@ -279,7 +279,12 @@ impl<'a> Transition<'a> {
     /// Changes the goal of an instance.
     pub(crate) fn set_goal(&mut self, id: InstanceId, goal: InstanceGoal, assigned: bool) {
         let (index, now) = (self.index(), self.now());
-        let Some(instance) = self.instance(id) else {
+        let known = self.state.instances.get(&id);
+        let confinement = known.map(|known| {
+            self.state
+                .confinement_on(known.node, known.application, known.version)
+        });
+        let Some((instance, confinement)) = self.instance(id).zip(confinement) else {
             return;
         };
         let wanted_process = instance.wants_process();
@@ -288,6 +293,9 @@ impl<'a> Transition<'a> {
         instance.goal_generation = index;
         instance.goal_at = now;
         instance.generation = index;
+        if !wanted_process && instance.wants_process() {
+            instance.confinement = confinement;
+        }
         // An instance without a process has none until its goal requires one.
         instance.quiet &= !wanted_process && !instance.wants_process();
     }

@@ -78,6 +78,7 @@ async fn create_cluster(
             join_tokens: config.join_tokens.clone(),
             founder: config.description.clone(),
             closes_ports: config.description.is_some(),
+            isolates: config.description.is_some(),
         });
         propose(proposer, command).await?;
     }

@@ -123,6 +123,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         problems.extend(state.problems_of_instances(&reports));
         problems.extend(state.problems_of_channels());
         problems.extend(state.network_view(&reports).problems);
+        problems.extend(state.isolation_problems());
     });
     Ok(status)
 }

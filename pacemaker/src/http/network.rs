@@ -11,6 +11,7 @@ use common::api::network::{
 use common::api::{NoQuery, WatchQuery};
 use common::id::NodeId;
 use common::mesh::TunnelStatus;
+use common::protocol::Feature;
 use pacemaker_core::command::{ChangeNetwork, Command, ReportTunnel, SetPublicAddresses};
 
 use crate::http::Api;
@@ -63,9 +64,12 @@ async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> A
 }
 
 async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>) -> ApiResult<()> {
-    let (node, status) = (call.path, call.body);
+    let (node, mut status) = (call.path, call.body);
     call.caller.check_acts_for(node)?;
     api.proposer.barrier().await?;
+    if !api.read(|state| state.supports(Feature::Isolation)) {
+        status.addresses.clear();
+    }
     if api.read(|state| state.tunnel_of(node) != Some(&status)) {
         api.propose(
             call.key

@@ -41,13 +41,12 @@ async fn receive(
     if !is_known {
         return Err(missing(node));
     }
-    let ports = report.router.as_ref().and_then(|router| router.ports);
+    let record = api.read(|state| RecordRouterPorts::if_new(state, node, report.router.as_ref()?));
     api.leader
         .report(report)
         .await
         .map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
-    let record = ports.map(|ports| RecordRouterPorts { node, ports });
-    if let Some(record) = record.filter(|record| api.read(|state| record.is_news(state)))
+    if let Some(record) = record
         && let Err(failure) = api.propose(Command::RecordRouterPorts(record)).await
     {
         tracing::debug!(%node, ?failure, "could not record a router's ports: its next report tries again");

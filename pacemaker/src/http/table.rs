@@ -4,8 +4,8 @@ use super::{definitions, documents, users};
 use crate::http::endpoint::Route;
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster,
-    cluster_backups, crons, disks, dns, domains, git, hostnames, imports, jobs, join, keep,
-    log_drains, log_search, moves, network, nodes, notifications, offers, packages, recovery,
+    cluster_backups, crons, disks, dns, domains, git, hostnames, imports, isolation, jobs, join,
+    keep, log_drains, log_search, moves, network, nodes, notifications, offers, packages, recovery,
     registries, replicas, reports, repositories, routes, rules, runs, runtimes, second_factor,
     services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage,
     user_tokens, why, workspaces,
@@ -41,6 +41,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         notifications::endpoints,
         disks::endpoints,
         network::endpoints,
+        isolation::endpoints,
         reports::endpoints,
         repositories::endpoints,
         join::endpoints,

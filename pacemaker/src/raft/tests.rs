@@ -545,6 +545,7 @@ pub(super) async fn start(directory: &TempDir) -> (Proposer, Arc<Replica>) {
 pub(crate) fn initialize() -> Command {
     Command::InitializeCluster(InitializeCluster {
         closes_ports: false,
+        isolates: false,
         id: "cluster".to_owned(),
         hostname: "localhost".to_owned(),
         tokens: BTreeMap::new(),

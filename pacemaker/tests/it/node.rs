@@ -89,6 +89,7 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
         deleted_applications: Vec::new(),
         deleted_directories: Vec::new(),
         admitted: Vec::new(),
+        boundary: None,
         log_drains: Vec::new(),
     };
     let mut sequence = 0;

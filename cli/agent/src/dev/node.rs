@@ -243,7 +243,7 @@ impl Start<'_> {
             api: format!("http://{}", self.api),
             tags: self.settings.tags.clone(),
             zone: self.settings.zone.clone(),
-            runtimes: heart::runtimes::offered(),
+            runtimes: heart::runtimes::offered(self.settings.sandboxes.isolation),
             builds: common::node::BuildCapacity::default(),
         }
     }
@@ -251,13 +251,14 @@ impl Start<'_> {
     /// Registers the node again when it has new programs, or as soon as a full disk has space.
     fn keep_registered(&mut self, registered: Option<NodeId>) {
         let (client, mut description) = (self.client.clone(), self.description());
+        let isolation = self.settings.sandboxes.isolation;
         let registering = async move {
             let (mut interval, mut is_current) =
                 (host::ticker(REGISTER_LATER_INTERVAL), registered.is_some());
             loop {
                 if is_current {
                     description.runtimes =
-                        crate::programs::next_change(&description.runtimes).await;
+                        crate::programs::next_change(&description.runtimes, isolation).await;
                 }
                 interval.tick().await;
                 is_current = client.register_node(&description).await.is_ok();

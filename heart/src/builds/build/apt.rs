@@ -13,7 +13,8 @@ use common::instance::Failure;
 use host::{remove_if_present, set_owner};
 use tokio_util::sync::CancellationToken;
 
-use super::{Scripts, Shared, blocking};
+use super::{Scripts, Shared, blocking, contained};
+use crate::instances::execute::own_network::OwnPorts;
 use crate::instances::network::{NAME_SERVERS, mount_text};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::needs_sandbox;
@@ -55,6 +56,13 @@ impl Shared {
             vec![mount.map_err(|error| super::failure_of(super::FailureCode::Disk, &error))?];
         (sandbox.home, sandbox.files) = ("/".into(), Files::Own(relative.join("root")));
         sandbox.users = Some(UserRange::of(assigned.subject.application_id, user));
+        // The scripts of any Debian package run here.
+        self.add_network(
+            sandbox,
+            &contained(assigned, directory),
+            &OwnPorts::default(),
+        )
+        .await?;
         sandbox.image = Some(ImageRoot {
             hostname: "localhost".to_owned(),
             directory: "/".into(),

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, Shared, aborted, blocking, dockerfile};
 use crate::failure::failure;
+use crate::instances::execute::own_network::OwnPorts;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{IMAGES, StoredImage, needs_sandbox, unusable};
 use crate::process::environment::for_own_script;
@@ -119,6 +120,12 @@ impl Shared {
             may_mount: true,
             ..UserRange::of(assigned.subject.application_id, sandbox.user)
         });
+        self.add_network(
+            sandbox,
+            &super::contained(assigned, directory),
+            &OwnPorts::default(),
+        )
+        .await?;
         // The application's variables have other names there, so that `PATH` and the like do not concern `buildah`.
         let own = assigned
             .env

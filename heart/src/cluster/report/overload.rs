@@ -11,6 +11,7 @@ use common::id::InstanceId;
 use common::instance::InstanceState;
 use tokio::time::Instant;
 
+use crate::machine::directories::Directories;
 use crate::machine::listening::ports_with_full_queues;
 
 /// An instance stays overloaded this long after its queue was last full. A queue has room for a moment after each
@@ -23,7 +24,11 @@ pub(super) struct Overloads(BTreeMap<InstanceId, Instant>);
 
 impl Overloads {
     /// Looks at the queues, and returns the instances that are overloaded.
-    pub(super) fn check(&mut self, instances: &[InstanceReport]) -> BTreeSet<InstanceId> {
+    pub(super) fn check(
+        &mut self,
+        instances: &[InstanceReport],
+        directories: &Directories,
+    ) -> BTreeSet<InstanceId> {
         let running = || {
             instances
                 .iter()
@@ -32,8 +37,13 @@ impl Overloads {
         if running().any(|one| one.port.is_some()) {
             match ports_with_full_queues() {
                 Ok(ports) => {
-                    let full =
-                        running().filter(|one| one.port.is_some_and(|it| ports.contains(&it)));
+                    // The forwarder of an own network looks at the queue in there.
+                    let full = running().filter(|instance| {
+                        instance.port.is_some_and(|port| {
+                            ports.contains(&port)
+                                || directories.instance(instance.id).overload_marker().exists()
+                        })
+                    });
                     self.0.extend(full.map(|one| (one.id, Instant::now())));
                 }
                 Err(error) => tracing::debug!(%error, "could not read the queues of sockets"),

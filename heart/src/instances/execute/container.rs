@@ -79,7 +79,7 @@ impl Shared {
             return Ok(None);
         }
         let sandbox = sandbox.ok_or_else(needs_sandbox)?;
-        let inner_port = own_port(process.network, process.directory);
+        let inner_port = own_port(process.network, process.directory).or(process.port);
         let mut ports = OwnPorts {
             forwarded: process.port.zip(inner_port),
             all: process.port.and(inner_port).into_iter().collect(),
@@ -92,17 +92,9 @@ impl Shared {
             let home = set_root(process, image, &config, sandbox).map_err(failed)?;
             set_variables(process, &config, home, environment);
             self.add_volumes(process, image, sandbox).await?;
-            launch = Some(program(image, &config, inner_port.or(process.port)).map_err(failed)?);
+            launch = Some(program(image, &config, inner_port).map_err(failed)?);
         }
-        if let Some(network) = process.network {
-            self.add_network(sandbox, network, process, &ports)
-                .map_err(|error| {
-                    failure(
-                        FailureCode::LaunchFailed,
-                        format!("could not set up its network: {error}"),
-                    )
-                })?;
-        }
+        self.add_network(sandbox, process, &ports).await?;
         Ok(launch)
     }
 

@@ -168,6 +168,7 @@ impl KeepSetup<'_> {
                 limits: Limits::default(),
                 priority: Priority::Serving,
                 rank: MemoryRank::Application,
+                filters_calls: false,
                 mounts: data.mounts().collect(),
             })
         });

@@ -298,6 +298,7 @@ impl Shared {
                 limits,
                 priority: launch.priority(),
                 rank: launch.rank(),
+                filters_calls: assigned.filters_calls,
                 mounts: data.mounts().chain(all_files).chain(others).collect(),
             })
         });

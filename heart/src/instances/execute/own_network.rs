@@ -8,25 +8,31 @@ use std::{fs, io};
 
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
+use common::isolation::Boundary;
 use common::peers::{AssignedNetwork, Peer};
+use pacemaker_client::CachedFile;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::container::ContainedProcess;
 use crate::failure::failure;
-use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
+use crate::firewall::Family;
+use crate::instances::network::{HOSTS, mount_text, name_servers};
 use crate::machine::listening::peer_addresses;
 use crate::sandbox::Sandbox;
-use crate::sandbox::network::{Network, PeerListener};
+use crate::sandbox::network::{Confined, Network, PeerListener};
 
 /// The interval and the time limit of the wait for the types under `after`.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const AFTER_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
+/// The longest wait for the boundary, which normally takes milliseconds.
+const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The ports of a process in its own network.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct OwnPorts {
     /// The allocated port, and the program's.
     pub(crate) forwarded: Option<(u16, u16)>,
@@ -35,8 +41,47 @@ pub(crate) struct OwnPorts {
 }
 
 impl Shared {
-    /// Gives a sandbox its own network. Blocks.
-    pub(crate) fn add_network(
+    /// Gives a sandbox the own network of a process, if it has one.
+    pub(crate) async fn add_network(
+        &self,
+        sandbox: &mut Sandbox,
+        process: &ContainedProcess<'_>,
+        ports: &OwnPorts,
+    ) -> Result<(), Failure> {
+        let Some(assigned) = process.network else {
+            return Ok(());
+        };
+        let added = async {
+            if assigned.is_confined {
+                self.wait_for_boundary().await?;
+            }
+            self.plan_network(sandbox, assigned, process, ports)
+        };
+        added.await.map_err(|error| {
+            let text = format!("could not set up its network: {error}");
+            failure(FailureCode::LaunchFailed, text)
+        })
+    }
+
+    /// Waits until the boundary is on disk. It arrives together with the first confined process.
+    async fn wait_for_boundary(&self) -> io::Result<()> {
+        let file = CachedFile::<Boundary>::new(self.directories.boundary());
+        let (deadline, mut ticker) = (
+            Instant::now() + BOUNDARY_TIMEOUT,
+            host::ticker(PEER_POLL_INTERVAL),
+        );
+        while file.get().is_none() {
+            if ticker.tick().await > deadline {
+                return Err(io::Error::other(
+                    "the node could not save the addresses of the cluster: its disk may be full",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Blocks.
+    fn plan_network(
         &self,
         sandbox: &mut Sandbox,
         assigned: &AssignedNetwork,
@@ -74,21 +119,31 @@ impl Shared {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
+        self.firewall.masquerade(Family::V4)?;
+        let confined = assigned.is_confined.then(|| Confined {
+            boundary_file: self.directories.boundary(),
+            offered_servers: assigned.offered_servers.clone(),
+            own_ports: [ports.all.as_slice(), &assigned.tcp_ports].concat(),
+            has_ipv6: self.firewall.offer_ipv6(),
+        });
+        let mut name_servers = name_servers();
+        name_servers.retain(IpAddr::is_loopback);
         sandbox.network = Some(Network {
+            confined,
             incoming: ports
                 .forwarded
                 .map(|(allocated, own)| (SocketAddr::new(listen, allocated), own)),
             tcp_ports: assigned.tcp_ports.clone(),
             peers,
             peers_file: self.directories.peers_of(instance),
-            name_servers: local_name_servers(),
+            name_servers,
             node,
             instance_ports: self.instance_ports,
             has_veth: rustix::process::geteuid().is_root(),
             heart: self.directories.root().to_owned(),
             directory: directory.root().to_owned(),
         });
-        self.firewall.masquerade()
+        Ok(())
     }
 
     /// Waits until the types under `after` have a ready instance.
@@ -133,19 +188,4 @@ impl Shared {
         }
         Err(failure(FailureCode::Aborted, "the start was canceled"))
     }
-}
-
-fn local_name_servers() -> Vec<IpAddr> {
-    let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
-    let servers = text.lines().filter_map(|line| {
-        line.strip_prefix("nameserver")?
-            .split_whitespace()
-            .next()?
-            .parse()
-            .ok()
-    });
-    let mut servers: Vec<IpAddr> = servers.filter(IpAddr::is_loopback).collect();
-    servers.sort();
-    servers.dedup();
-    servers
 }

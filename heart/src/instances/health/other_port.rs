@@ -1,5 +1,7 @@
 //! Notices within seconds that a new application serves HTTP on a port of its own instead of the assigned one.
 
+use std::fs::{self, File};
+use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -7,6 +9,8 @@ use common::assignment::AssignedInstance;
 use common::instance::{Failure, FailureCode};
 use common::suggestions::PLAN;
 use common::time::Span;
+use nix::sched::{CloneFlags, setns};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::probe::Probe;
@@ -26,7 +30,10 @@ const USUAL_TIMEOUT: Span = Span::seconds(60);
 pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
     assigned.env.contains_key(PLAN)
         && assigned.start_timeout <= USUAL_TIMEOUT
-        && assigned.network.is_none()
+        && assigned
+            .network
+            .as_ref()
+            .is_none_or(|network| network.uses_allocated_port)
 }
 
 /// Returns once the instance has kept serving HTTP on exactly one port that is not `assigned`.
@@ -37,7 +44,7 @@ pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
         let ports = ports_of(shim);
         let mut serving = Vec::new();
         for port in ports.iter().filter(|_| !ports.contains(&assigned)) {
-            if serves_http(*port).await {
+            if serves_http_beside(shim, *port).await {
                 serving.push(*port);
             }
         }
@@ -53,6 +60,27 @@ pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
             return failure;
         }
     }
+}
+
+/// Runs [`serves_http`] in the network of a shim, on a thread that ends afterwards.
+async fn serves_http_beside(shim: &ProcessIdentity, port: u16) -> bool {
+    let (sender, receiver) = oneshot::channel();
+    let network = format!("/proc/{}/ns/net", shim.pid);
+    let probe = move || -> io::Result<bool> {
+        // Without root, entering even the same network is refused.
+        if fs::read_link(&network)? != fs::read_link("/proc/self/ns/net")? {
+            setns(File::open(network)?, CloneFlags::CLONE_NEWNET)?;
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        Ok(runtime.block_on(serves_http(port)))
+    };
+    // If the probe fails, the start check continues until its timeout.
+    std::thread::Builder::new()
+        .spawn(move || sender.send(probe()))
+        .is_ok()
+        && matches!(receiver.await, Ok(Ok(true)))
 }
 
 /// True if a port responds with any status. The front page might be slow, or wait for a database.

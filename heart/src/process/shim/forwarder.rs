@@ -3,6 +3,7 @@
 //! A socket stays in the network in which it was created. So one thread enters the sandbox's network and only creates
 //! sockets, and the main thread hands them out or moves the bytes.
 
+mod boundary;
 mod direct;
 mod incoming;
 mod name_servers;

@@ -6,22 +6,17 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
 use rustix::thread::{
     CapabilitySet, capabilities, configure_capability_in_ambient_set, set_capabilities,
 };
 
+use crate::machine::addresses::{INTERFACE_PREFIX, SUBNET, SUBNET_V6};
 use crate::machine::listening::{PEERS, RELAY};
 use crate::machine::tools::run_tool;
 use crate::sandbox::FIRST_OFFSET;
 use crate::sandbox::network::Network;
-
-/// The start of the names of our interfaces on the machine.
-pub(crate) const INTERFACE_PREFIX: &str = "pm-veth";
-
-/// The addresses of all veth pairs, a /16. They are reserved for benchmarks, so no real network has them.
-pub(crate) const SUBNET: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 0);
 
 /// The number of pairs that fit into the subnet, before the addresses of peers.
 const PAIRS: u32 = (PEERS.to_bits() - SUBNET.to_bits()) / 2;
@@ -48,7 +43,7 @@ const PRIVATE: [&str; 5] = [
 ];
 
 /// Connects the network of a process to the machine's. Returns the commands of `ip` for the inner end.
-pub(super) fn add_veth(pid: u32) -> io::Result<String> {
+pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
     let mtu = outgoing_mtu().unwrap_or(MTU_MAX).min(MTU_MAX);
     for number in (pid..pid + TRIES).map(|number| number % PAIRS) {
         let name = format!("{INTERFACE_PREFIX}{number}");
@@ -62,18 +57,46 @@ pub(super) fn add_veth(pid: u32) -> io::Result<String> {
             Err(error) if error.to_string().contains("File exists") => continue,
             added => added?,
         };
-        // Through a link-local address, the program would bypass its rules. The file is missing without IPv6.
-        fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1").ok();
+        let inner_v6 = if network
+            .confined
+            .as_ref()
+            .is_some_and(|confined| confined.has_ipv6)
+        {
+            add_ipv6(&name, number)?
+        } else {
+            // Through a link-local address, the program would bypass its rules. The file is missing without IPv6.
+            fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1").ok();
+            String::new()
+        };
         // This is for direct paths. The rules inside keep the program from the rest of the loopback interface.
         fs::write(
             format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"),
             "1",
         )?;
         return Ok(format!(
-            "address add {inner}/31 dev eth0\nlink set eth0 up\nroute add default via {outer}\n"
+            "address add {inner}/31 dev eth0\nlink set eth0 up\nroute add default via {outer}\n{inner_v6}"
         ));
     }
     Err(io::Error::other("found no free address for its interface"))
+}
+
+/// Gives the outer end of a pair its address for IPv6. Returns the commands for the inner end.
+///
+/// Each end knows the other for good, so the boundary can refuse all link-local packets, neighbor discovery included.
+fn add_ipv6(name: &str, number: u32) -> io::Result<String> {
+    let end = |end: u32| {
+        let address = Ipv6Addr::from_bits(SUBNET_V6.to_bits() + u128::from(2 * number + end));
+        (address, hardware_address(2 * number + end))
+    };
+    let ((outer, outer_mac), (inner, inner_mac)) = (end(0), end(1));
+    fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "0")?;
+    let commands = format!(
+        "address add {outer}/127 dev {name} nodad\nneighbor replace {inner} lladdr {inner_mac} dev {name} nud permanent\n"
+    );
+    run_tool("ip", &["-batch", "-"], &commands)?;
+    Ok(format!(
+        "address add {inner}/127 dev eth0 nodad\nneighbor replace {outer} lladdr {outer_mac} dev eth0 nud permanent\nroute add ::/0 via {outer}\n"
+    ))
 }
 
 /// The hardware address of an end of a pair. udev would replace a random one a moment later, while it is in use.
@@ -100,6 +123,10 @@ pub(super) fn start_pasta(pid: u32) -> io::Result<()> {
 /// The commands of `ip` that every own network needs.
 pub(super) fn commands_inside(network: &Network) -> String {
     let mut commands = format!("link set lo up\naddress add {VISITOR}/32 dev lo\n");
+    if network.confined.is_some() {
+        // The rules of the boundary cover more, and have exceptions.
+        return commands;
+    }
     let (first, last) = network.instance_ports;
     let node = matches!(network.node, IpAddr::V4(_)).then(|| network.node.to_string());
     // 6 is TCP. The name needs `/etc/protocols`, which a minimal Debian lacks.

@@ -83,7 +83,7 @@ fn set_up(network: &Network, shim: u32) -> io::Result<Forwarder> {
     let open = |name: &str| File::open(format!("/proc/{shim}/ns/{name}"));
     let netns = open("net")?;
     let mut commands = if network.has_veth {
-        interfaces::add_veth(shim)?
+        interfaces::add_veth(shim, network)?
     } else {
         interfaces::start_pasta(shim)?;
         // Only this gives an ordinary user rights over the new network. It cancels the signal for the shim's end.

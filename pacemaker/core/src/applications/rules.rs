@@ -244,6 +244,7 @@ impl State {
             open_paths: rules.access.open_paths.clone(),
             preflights: rules.access.preflights,
             restricted_types: restricted.map(|one| one.name.to_string()).collect(),
+            is_open_to_neighbors: self.has_open_neighbors(application),
             maintenance: rules.maintenance.clone(),
             error_pages: rules.error_pages.keys().copied().collect(),
             is_pending: false,

@@ -109,6 +109,7 @@ impl LogCommand for ChangeNetwork {
 impl Transition<'_> {
     /// Renews the mesh after a change of nodes or networks, and all assignments unless the ports are open.
     pub(crate) fn renew_firewalls(&mut self) {
+        self.renew_isolation();
         if self.state.supports(Feature::Firewall) {
             self.state.network.generation = self.index();
         }

@@ -8,6 +8,7 @@ use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
+use crate::isolation::cannot_isolate;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::{JoinTokenRecord, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
@@ -36,6 +37,9 @@ pub struct InitializeCluster {
     /// True if the ports of instances are closed and traffic is encrypted from the start, unlike in older clusters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closes_ports: bool,
+    /// True if applications are isolated from the start, provided that the first machine can do that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub isolates: bool,
 }
 
 impl LogCommand for InitializeCluster {
@@ -76,6 +80,9 @@ impl LogCommand for InitializeCluster {
         });
         change.state.network.is_closed = self.closes_ports.then_some(true);
         change.state.network.is_encrypted = change.state.network.is_closed;
+        // Otherwise, the new cluster could run nothing. It reports that the choice is open, as an upgraded one does.
+        let is_possible = !self.founder.as_ref().is_some_and(cannot_isolate);
+        change.state.network.isolation.is_on = (self.isolates && is_possible).then_some(true);
         change.insert_workspace(DEFAULT_WORKSPACE, &stub, &BTreeMap::new());
         match &self.founder {
             Some(founder) => change.insert_node(founder, None),

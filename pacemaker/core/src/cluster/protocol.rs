@@ -32,6 +32,10 @@ impl LogCommand for AdoptProtocol {
         if self.protocol > change.state.protocol {
             change.state.protocol = self.protocol;
             change.state.record_objects_of_backups();
+            if change.state.supports(Feature::Isolation) {
+                // A new mesh makes the nodes report their addresses again, which could not be stored before.
+                change.renew_firewalls();
+            }
             // The new rules may change the goals of their instances.
             let applications: Vec<ApplicationId> =
                 change.state.applications.keys().copied().collect();

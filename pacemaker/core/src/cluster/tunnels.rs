@@ -29,7 +29,11 @@ pub struct ReportTunnel {
 
 impl LogCommand for ReportTunnel {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Tunnels)
+        Some(if self.status.addresses.is_empty() {
+            Feature::Tunnels
+        } else {
+            Feature::Isolation
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -47,6 +51,8 @@ impl LogCommand for ReportTunnel {
                 .unwrap_or_default();
             if before.ports != status.ports || before.is_encrypting != status.is_encrypting {
                 change.renew_firewalls();
+            } else if before.addresses != status.addresses {
+                change.renew_isolation();
             }
         }
         Ok(Outcome::Done)

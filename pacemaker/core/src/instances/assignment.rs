@@ -7,6 +7,7 @@ use common::application::image::{ImageSpec, RegistryAccess};
 use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageReference, Subject};
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
+use common::isolation::Confinement;
 use common::job::StepName;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
 
@@ -16,12 +17,13 @@ use crate::records::instances::Instance;
 use crate::records::jobs::JobRecord;
 use crate::state::State;
 
-/// An instance, its goal and its node.
+/// An instance with its goal, its node and its isolation.
 #[derive(Clone, Copy)]
 pub(super) struct PlacedInstance {
     pub(super) id: InstanceId,
     pub(super) goal: InstanceGoal,
     pub(super) node: NodeId,
+    pub(super) confinement: Confinement,
 }
 
 impl State {
@@ -51,6 +53,7 @@ impl State {
             deleted_directories: record.deleted_directories.clone(),
             log_drains: self.assigned_log_drains(node),
             admitted: self.admitted_networks(node),
+            boundary: self.boundary(),
         })
     }
 
@@ -73,6 +76,7 @@ impl State {
                 id: instance.id,
                 goal: instance.goal,
                 node: instance.node,
+                confinement: instance.confinement,
             },
         )
     }
@@ -83,24 +87,15 @@ impl State {
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-        PlacedInstance { id, goal, node }: PlacedInstance,
+        PlacedInstance {
+            id,
+            goal,
+            node,
+            confinement,
+        }: PlacedInstance,
     ) -> Option<AssignedInstance> {
         let (mut env, secrets) = version.environment_of(spec);
-        if application
-            .replication
-            .as_ref()
-            .is_some_and(|one| one.members().next().is_some())
-        {
-            let role = if application.data_node == Some(node) {
-                "primary"
-            } else {
-                STANDBY_SLOT
-            };
-            env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
-        }
-        if self.is_reached_directly(application) {
-            env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
-        }
+        self.add_server_variables(application, node, &mut env);
         let mut services = version.service_credentials();
         let origin = version
             .adopted
@@ -131,8 +126,10 @@ impl State {
                     version,
                     spec,
                 },
+                confinement,
                 &mut services,
             ),
+            filters_calls: confinement.system_calls,
             services,
             // A managed server has a port, although no router uses it.
             standalone: spec.standalone && application.serves.is_none(),
@@ -159,6 +156,27 @@ impl State {
         })
     }
 
+    /// Tells a managed server its role, and whether its clients connect directly.
+    fn add_server_variables(
+        &self,
+        application: &Application,
+        node: NodeId,
+        env: &mut BTreeMap<String, String>,
+    ) {
+        let replication = application.replication.as_ref();
+        if replication.is_some_and(|replication| replication.members().next().is_some()) {
+            let role = if application.data_node == Some(node) {
+                "primary"
+            } else {
+                STANDBY_SLOT
+            };
+            env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
+        }
+        if self.is_reached_directly(application) {
+            env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
+        }
+    }
+
     fn assigned_build(&self, job: JobId) -> Option<AssignedBuild> {
         let record = self.jobs.get(&job)?;
         let application = self.applications.get(&record.job.application)?;
@@ -180,6 +198,20 @@ impl State {
             env.insert(name.clone(), registry.access.0.clone());
             secrets.insert(name);
         }
+        let mut services = version.service_credentials();
+        let confinement = self.confinement(application, version);
+        // The network of a type that asks for one is for its program, and not for its build.
+        let network = if confinement.network {
+            let spec = version.spec.instance_types.first()?;
+            let command = TypeRef {
+                application,
+                version,
+                spec,
+            };
+            Some(self.network_of_command(record.builder?, command, confinement, &mut services)?)
+        } else {
+            None
+        };
         Some(AssignedBuild {
             job,
             subject: self.subject(application, version)?,
@@ -188,12 +220,13 @@ impl State {
             scripts: prepare.scripts.clone(),
             env,
             secrets,
-            services: version.service_credentials(),
+            services,
             home: version.home(),
             timeout: BUILD_TIMEOUT,
             images,
             apt: prepare.apt.clone(),
-            network: None,
+            network,
+            filters_calls: confinement.system_calls,
             // The cache of another node is older than the last build, and may have older packages.
             is_clean: prepare.is_clean
                 || application
@@ -223,6 +256,7 @@ impl State {
             (env, secrets)
         };
         let mut services = version.service_credentials();
+        let confinement = self.confinement(application, version);
         Some(AssignedBuild {
             job: record.job.id,
             subject: self.subject(application, version)?,
@@ -238,8 +272,10 @@ impl State {
                     version,
                     spec,
                 },
+                confinement,
                 &mut services,
             ),
+            filters_calls: confinement.system_calls,
             services,
             images: Vec::new(),
             apt: Vec::new(),

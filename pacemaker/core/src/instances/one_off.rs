@@ -6,11 +6,12 @@ use common::application::{Program, ServiceSpec};
 use common::assignment::{AssignedInstance, PackageReference};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
 use common::instance::{InstanceGoal, InstanceState};
+use common::isolation::Confinement;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 
 use super::assignment::PlacedInstance;
-use crate::nodes::suits;
+use crate::nodes::{check_isolation, suits};
 use crate::records::applications::{Application, TypeRef, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
@@ -28,11 +29,12 @@ pub enum ClientPurpose {
     FilesOn(NodeId),
 }
 
-/// A release with its application.
+/// A release with its application, and the isolation of a command in it.
 #[derive(Clone, Copy)]
 struct ReleaseRef<'a> {
     application: &'a Application,
     version: &'a Version,
+    confinement: Confinement,
 }
 
 impl State {
@@ -54,6 +56,7 @@ impl State {
             ReleaseRef {
                 application,
                 version,
+                confinement: self.confinement(application, version),
             },
             instance_type,
             id,
@@ -93,10 +96,17 @@ impl State {
             }
             ClientPurpose::FilesOn(node) => version.pin_to_data_node(Some(self.key_of(Some(node)))),
         }
+        // The shell of a database can run any program. The leader's tasks need the pacemakers and new servers.
+        let confinement = if purpose == ClientPurpose::User {
+            self.confinement(application, &version)
+        } else {
+            Confinement::NONE
+        };
         self.one_off_of(
             ReleaseRef {
                 application,
                 version: &version,
+                confinement,
             },
             None,
             id,
@@ -138,6 +148,7 @@ impl State {
         ReleaseRef {
             application,
             version,
+            confinement,
         }: ReleaseRef<'_>,
         instance_type: Option<&InstanceTypeName>,
         id: InstanceId,
@@ -159,6 +170,7 @@ impl State {
         let nodes = self.nodes.values().filter(|node| {
             !tried.contains(&node.node.id)
                 && node.takes_commands()
+                && (!node.lacks_isolation || confinement == Confinement::NONE)
                 && suits(&node.node.description, spec)
         });
         let has_version = |node: NodeId| {
@@ -181,10 +193,14 @@ impl State {
                     id,
                     goal: InstanceGoal::Running,
                     node: node.node.id,
+                    confinement,
                 },
             )
         });
         let Some((node, mut assigned)) = node.zip(assigned) else {
+            if confinement != Confinement::NONE {
+                check_isolation(self, spec)?;
+            }
             return Err(RejectionCode::NotOffered.with(format!(
                 "no node can run `{}` of `{name}` now: `pm why {name}` explains why",
                 spec.name
@@ -200,6 +216,7 @@ impl State {
                 version,
                 spec,
             },
+            confinement,
             &mut version.service_credentials(),
         );
         Ok((node.node.id, assigned))
@@ -230,6 +247,7 @@ impl State {
                     id,
                     goal: InstanceGoal::Running,
                     node: instance.node,
+                    confinement: instance.confinement,
                 },
             )?;
             is_here.then_some((instance.node, assigned))

@@ -58,6 +58,9 @@ impl Transition<'_> {
         *counter = counter.saturating_add(1);
         let instance_id = InstanceId(*counter);
         let (index, now) = (self.index(), self.now());
+        let confinement = self
+            .state
+            .confinement_on(node, target.application, target.version);
         self.insert_instance(Instance {
             id: instance_id,
             application: target.application,
@@ -87,6 +90,7 @@ impl Transition<'_> {
             // Its heart was never told to start it, or is told now.
             quiet: goal == InstanceGoal::Registered,
             is_moving: false,
+            confinement,
         });
         instance_id
     }

@@ -89,6 +89,7 @@ impl State {
             shared_directories: Vec::new(),
             keep: None,
             network: None,
+            filters_calls: false,
             limits: Limits::default(),
             health: None,
             stop: StopSpec::default(),

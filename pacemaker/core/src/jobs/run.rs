@@ -168,6 +168,7 @@ impl State {
         let (env, secrets) = version.environment_of(spec);
         let mut services = version.service_credentials();
         let command = run.command.as_ref();
+        let confinement = self.confinement(application, version);
         Some(AssignedBuild {
             job: record.job.id,
             subject: self.subject(application, version)?,
@@ -183,8 +184,10 @@ impl State {
                     version,
                     spec,
                 },
+                confinement,
                 &mut services,
             ),
+            filters_calls: confinement.system_calls,
             services,
             images: Vec::new(),
             apt: Vec::new(),

@@ -50,6 +50,7 @@ impl LogCommand for SetPublicAddresses {
         if let Some(record) = change.node(self.node) {
             record.node.public_addresses = addresses;
         }
+        change.renew_isolation();
         Ok(Outcome::Done)
     }
 }

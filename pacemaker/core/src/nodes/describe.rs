@@ -105,6 +105,10 @@ impl Transition<'_> {
         if known != Some(description.peer_addresses()) {
             self.renew_firewalls();
         }
+        let is_changed = self
+            .state
+            .node(id)
+            .is_some_and(|node| node.description != *description);
         let now = self.now();
         for application in self.applications_on(id) {
             // The node's new address is also that of its backends.
@@ -128,6 +132,9 @@ impl Transition<'_> {
             }
             node.silent.retain(|role| description.roles.contains(role));
             refresh(node);
+        }
+        if is_changed {
+            self.renew_isolation();
         }
         self.place_lost_files();
         self.update_summary(id);
@@ -165,6 +172,8 @@ impl Transition<'_> {
             deleted_applications: Vec::new(),
             deleted_directories: Vec::new(),
             router_ports: None,
+            tcp_ports: Vec::new(),
+            lacks_isolation: false,
         };
         self.add_node_record(record);
         Ok(Outcome::Node(id))

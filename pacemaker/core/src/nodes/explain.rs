@@ -1,6 +1,7 @@
 //! Explains which nodes could run an instance, and why the others cannot.
 
 use common::application::InstanceTypeSpec;
+use common::application::image::Capability;
 use common::id::NodeId;
 use common::node::{NodeState, Role};
 
@@ -128,6 +129,12 @@ fn verdict(node: &NodeRecord, spec: &InstanceTypeSpec, failing: &[NodeId]) -> St
     let runtime = &spec.runtime;
     if node.silent.contains(&Role::Heart) {
         return "is silent".to_owned();
+    }
+    if node.lacks_isolation {
+        return format!(
+            "cannot isolate applications: it needs {}",
+            Capability::Isolation.needs()
+        );
     }
     if !offers(description, runtime) {
         return format!(

@@ -192,6 +192,7 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
         Capability::Compose => {
             "run images with `environment`, `contents`, `read_only`, `restart` or `ready`"
         }
+        Capability::Isolation => "isolate applications",
         Capability::Buildah => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };
@@ -236,6 +237,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
         if state.has_feasible_node(instance_type, &[]) {
             continue;
         }
+        check_isolation(state, instance_type)?;
         if let Some(key) = &instance_type.placement.node {
             let Some(node) = state.node_of_key(key) else {
                 let reason = format!(
@@ -277,6 +279,22 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
         _ => no_heart(state),
     };
     Err(RejectionCode::NotOffered.with(format!("no node can run the prepare commands: {reason}")))
+}
+
+/// Refuses a type without a feasible node, if one would suit it that cannot isolate.
+pub(crate) fn check_isolation(state: &State, spec: &InstanceTypeSpec) -> Result<(), Rejection> {
+    let mut nodes = state.nodes.values();
+    let lacking = nodes.find(|node| {
+        node.lacks_isolation && node.takes_work() && suits(&node.node.description, spec)
+    });
+    lacking.map_or(Ok(()), |node| {
+        Err(RejectionCode::NotOffered.with(format!(
+            "{} cannot isolate applications, and no other node can run `{}`: it needs {}. `pm cluster isolate --off` does without isolation",
+            state.describe_node(node.node.id),
+            spec.name,
+            Capability::Isolation.needs()
+        )))
+    })
 }
 
 /// The tags and the zone that a node must have.

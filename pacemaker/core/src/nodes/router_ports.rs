@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use common::assignment::RouterReport;
 use common::id::NodeId;
 use common::node::Role;
 use common::protocol::Feature;
@@ -16,17 +17,24 @@ use crate::state::State;
 use crate::transition::Transition;
 
 /// Records the ports that a router has reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordRouterPorts {
     /// The router's node.
     pub node: NodeId,
     /// Its ports.
     pub ports: RouterPorts,
+    /// The TCP ports of applications on which it listens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tcp_ports: Vec<u16>,
 }
 
 impl LogCommand for RecordRouterPorts {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::RouterPorts)
+        Some(if self.tcp_ports.is_empty() {
+            Feature::RouterPorts
+        } else {
+            Feature::Isolation
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -39,18 +47,29 @@ impl LogCommand for RecordRouterPorts {
         }
         if let Some(node) = change.node(self.node) {
             node.router_ports = Some(self.ports);
+            node.tcp_ports.clone_from(&self.tcp_ports);
         }
+        change.renew_isolation();
         Ok(Outcome::Done)
     }
 }
 
 impl RecordRouterPorts {
-    /// True if the state can record these ports, and has others.
+    /// The command for a router's report, if the state can record its ports, and has others.
     #[must_use]
-    pub fn is_news(&self, state: &State) -> bool {
-        let node = state.nodes.get(&self.node);
-        state.supports(Feature::RouterPorts)
-            && node.is_some_and(|node| node.router_ports != Some(self.ports))
+    pub fn if_new(state: &State, node: NodeId, report: &RouterReport) -> Option<Self> {
+        let (known, ports) = (state.nodes.get(&node)?, report.ports?);
+        let tcp_ports = if state.supports(Feature::Isolation) {
+            report.tcp_ports.clone()
+        } else {
+            Vec::new()
+        };
+        let is_new = known.router_ports != Some(ports) || known.tcp_ports != tcp_ports;
+        (state.supports(Feature::RouterPorts) && is_new).then_some(Self {
+            node,
+            ports,
+            tcp_ports,
+        })
     }
 }
 

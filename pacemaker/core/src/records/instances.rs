@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use common::assignment::InstanceReport;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{Failure, InstanceGoal, InstanceState};
+use common::isolation::Confinement;
+use common::rules::is_default;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +53,9 @@ pub struct Instance {
     /// True while a replacement starts on another node, for a better spread.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
+    /// The isolation that was in force when it was last told to run. Restarts after a crash keep it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub confinement: Confinement,
 }
 
 impl Instance {

@@ -1,11 +1,13 @@
-//! The settings of the cluster's firewall, and the address records that it has created.
+//! The settings of the cluster's firewall and isolation, and the address records that it has created.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
-use common::id::{Generation, NodeId};
+use common::id::{ApplicationId, Generation, JobId, NodeId};
+use common::isolation::Confinement;
 use common::mesh::TunnelStatus;
 use common::network::Network;
+use common::rules::is_default;
 use serde::{Deserialize, Serialize};
 
 /// The firewall, the tunnels and the address records.
@@ -26,6 +28,24 @@ pub struct ClusterNetwork {
     /// The log index of the last change of the mesh.
     #[serde(default)]
     pub generation: Generation,
+    /// The isolation of applications.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub isolation: ClusterIsolation,
+}
+
+/// The isolation of applications from each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterIsolation {
+    /// Whether new processes are isolated. None until the administrator of an upgraded cluster has decided.
+    pub is_on: Option<bool>,
+    /// The addresses that all applications may reach.
+    pub opened: BTreeSet<SocketAddr>,
+    /// The parts from which applications are exempt.
+    pub exempt: BTreeMap<ApplicationId, Confinement>,
+    /// The applications that wait for their restart after a change.
+    pub waiting: BTreeSet<ApplicationId>,
+    /// The job of the restart in progress.
+    pub restart: Option<JobId>,
 }
 
 impl ClusterNetwork {

@@ -52,6 +52,12 @@ pub struct NodeRecord {
     /// The public ports that its router has reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub router_ports: Option<RouterPorts>,
+    /// The TCP ports of applications on which its router listens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tcp_ports: Vec<u16>,
+    /// True if the cluster is isolated, but its heart cannot do that. It gets no new processes of applications.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_isolation: bool,
 }
 
 impl NodeRecord {
@@ -64,7 +70,7 @@ impl NodeRecord {
     /// True if the node may get new instances.
     #[must_use]
     pub fn takes_instances(&self) -> bool {
-        self.takes_work() && !self.node.description.builds.is_reserved
+        self.takes_work() && !self.lacks_isolation && !self.node.description.builds.is_reserved
     }
 
     /// True if one-off commands can run here. A node that is being drained may be the only one with their data.
@@ -78,7 +84,7 @@ impl NodeRecord {
     /// True if the node may get new builds.
     #[must_use]
     pub fn takes_builds(&self) -> bool {
-        self.takes_work() && self.node.description.builds.at_once > 0
+        self.takes_work() && !self.lacks_isolation && self.node.description.builds.at_once > 0
     }
 
     /// True if the node has a live heart, and is not being drained.

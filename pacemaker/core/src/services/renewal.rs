@@ -171,11 +171,16 @@ impl State {
                 .is_some_and(|one| has_ability(&one.node.description, Capability::Network))
         };
         let mut types = version.spec.instance_types.iter();
-        let uses_names = (version.has_failover() || types.all(InstanceTypeSpec::wants_network))
-            && !self.needs_failover(application.id, version)
+        let is_confined = self.confinement(application, version).network
             && self
                 .instances_of(version)
-                .all(|instance| has_network(instance.node));
+                .all(|instance| instance.confinement.network);
+        let uses_names =
+            (version.has_failover() || is_confined || types.all(InstanceTypeSpec::wants_network))
+                && !self.needs_failover(application.id, version)
+                && self
+                    .instances_of(version)
+                    .all(|instance| has_network(instance.node));
         let mut all = version
             .credentials
             .clone()

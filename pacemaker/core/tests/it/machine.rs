@@ -59,6 +59,7 @@ impl Machine {
         let setup = [
             Command::InitializeCluster(InitializeCluster {
                 closes_ports: false,
+                isolates: false,
                 id: "test".to_owned(),
                 hostname: CLUSTER_HOSTNAME.to_owned(),
                 tokens: BTreeMap::new(),

@@ -127,6 +127,7 @@ impl World {
         world
             .apply(&Command::InitializeCluster(InitializeCluster {
                 closes_ports: true,
+                isolates: false,
                 id: "test".to_owned(),
                 hostname: CLUSTER_HOSTNAME.to_owned(),
                 tokens: BTreeMap::new(),

@@ -102,6 +102,7 @@ impl World {
         }
         let command = Command::InitializeCluster(InitializeCluster {
             closes_ports: false,
+            isolates: false,
             id: "simulated".to_owned(),
             hostname: "localhost".to_owned(),
             tokens: BTreeMap::new(),

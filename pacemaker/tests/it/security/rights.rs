@@ -201,6 +201,8 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", common::api::usage::USAGE.path, Anywhere(Viewer)),
     ("get", why::EXPLAIN.path, Anywhere(Viewer)),
     ("get", common::api::network::VIEW.path, User(Viewer)),
+    ("get", common::api::isolation::VIEW.path, User(Viewer)),
+    ("post", common::api::isolation::CHANGE.path, User(Admin)),
     ("post", common::api::network::CHANGE.path, User(Admin)),
     ("put", common::api::network::SET_ADDRESSES.path, User(Admin)),
     ("post", runtimes::INSTALL.path, User(Admin)),

@@ -6,6 +6,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +18,10 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{NetnsThread, listen, socket};
+use crate::machine::directories::WorkDirectory;
 use crate::machine::listening::{
     FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses,
+    ports_with_full_queues,
 };
 use crate::process::shim::interfaces::VISITOR;
 use crate::process::shim::relay;
@@ -38,6 +41,8 @@ struct ProgramPorts {
     main: Mutex<Option<SocketAddr>>,
     /// The ports of its TCP services.
     declared: Vec<u16>,
+    /// The file that tells the heart of a full queue.
+    overload_marker: PathBuf,
 }
 
 pub(super) fn start(network: &Network, netns: &NetnsThread) {
@@ -45,6 +50,7 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) {
         netns: netns.clone(),
         main: Mutex::default(),
         declared: network.tcp_ports.clone(),
+        overload_marker: WorkDirectory::at(network.directory.clone()).overload_marker(),
     });
     if let Some((outside, port)) = network.incoming {
         tokio::spawn(Arc::clone(&ports).mirror(outside, port));
@@ -90,12 +96,26 @@ impl ProgramPorts {
                     }));
                 }
             }
+            if serving.is_some() {
+                self.report_overload(port).await;
+            }
             let delay = match serving {
                 Some(_) => LISTEN_CHECK_INTERVAL,
                 None if begin.elapsed() < FAST_POLL_PERIOD => FAST_POLL_INTERVAL,
                 None => SLOW_POLL_INTERVAL,
             };
             sleep_until(Instant::now() + delay).await;
+        }
+    }
+
+    /// The allocated port accepts all connections, so the heart cannot see there that the program's queue is full.
+    async fn report_overload(&self, port: u16) {
+        let full = self.netns.run(ports_with_full_queues).await;
+        // On a full disk, routers still notice the slow responses.
+        if full.is_ok_and(|ports| ports.contains(&port)) {
+            std::fs::write(&self.overload_marker, "").ok();
+        } else {
+            std::fs::remove_file(&self.overload_marker).ok();
         }
     }
 

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::NetnsThread;
+use crate::machine::listening::DNS_PORT;
 use crate::process::shim::relay;
 
 /// The most DNS queries at once, and the size of one.
@@ -18,7 +19,6 @@ const QUERIES_MAX: usize = 256;
 const QUERY_MAX_BYTES: usize = 4096;
 /// The time after which resolvers have repeated a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-const DNS_PORT: u16 = 53;
 
 pub(super) async fn start(servers: &[IpAddr], netns: &NetnsThread) -> io::Result<()> {
     for server in servers

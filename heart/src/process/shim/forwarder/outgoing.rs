@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::NetnsThread;
+use super::boundary::BoundaryKeeper;
 use super::direct::DirectPaths;
 use crate::machine::listening::{RELAY, peer_addresses};
 use crate::process::shim::{interfaces, relay};
@@ -46,10 +47,17 @@ struct Peers {
     dialer: Dialer,
     /// A number by which connections take turns among the instances.
     rotation: AtomicUsize,
+    /// The boundary of a confined network.
+    boundary: Option<Arc<BoundaryKeeper>>,
 }
 
 pub(super) async fn start(network: &Network, netns: &NetnsThread) -> io::Result<()> {
+    let boundary = match &network.confined {
+        Some(confined) => Some(BoundaryKeeper::start(confined, netns).await?),
+        None => None,
+    };
     let peers = Arc::new(Peers {
+        boundary,
         all: watch::Sender::new(network.peers.iter().map(|one| one.peer.clone()).collect()),
         file: CachedFile::new(network.peers_file.clone()),
         dialer: Dialer::for_role(&network.heart),
@@ -131,6 +139,14 @@ impl Peers {
 
     async fn forward(self: Arc<Self>, client: TcpStream) -> io::Result<()> {
         let wanted = relay::original_destination(&client)?;
+        if self
+            .boundary
+            .as_ref()
+            .is_some_and(|boundary| boundary.leads_to_node(wanted))
+        {
+            let server = TcpStream::connect(wanted).await.map(Stream::Left);
+            return relay::join(Stream::Left(client), server).await;
+        }
         self.refresh();
         let mut changes = self.all.subscribe();
         let index = peer_addresses()

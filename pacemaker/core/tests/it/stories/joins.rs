@@ -35,6 +35,7 @@ impl Cluster {
         };
         let outcome = cluster.apply(&Command::InitializeCluster(InitializeCluster {
             closes_ports: true,
+            isolates: false,
             id: "test".to_owned(),
             hostname: "cluster.test".to_owned(),
             tokens: BTreeMap::new(),

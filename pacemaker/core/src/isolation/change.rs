@@ -1,0 +1,234 @@
+//! Changes the isolation, and restarts the applications that still run with the earlier setting.
+
+use std::net::SocketAddr;
+
+use common::api::isolation::IsolationChange;
+use common::application::image::Capability;
+use common::id::ApplicationId;
+use common::isolation::Confinement;
+use common::node::Role;
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use super::cannot_isolate;
+use crate::applications::checks::check_idle;
+use crate::applications::restart::Restart;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// The most opened addresses. Each is a rule in every network.
+const OPENED_MAX: usize = 256;
+
+/// Changes the setting or one of its exceptions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeIsolation {
+    /// The change.
+    pub change: IsolationChange,
+}
+
+impl LogCommand for ChangeIsolation {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Isolation)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(match self.change {
+            IsolationChange::Switch { is_on } => {
+                let state = if is_on { "on" } else { "off" };
+                AuditMessage::cluster(format!("turned the isolation of applications {state}"))
+            }
+            IsolationChange::Open { address } => {
+                AuditMessage::cluster(format!("opened {address} to all applications"))
+            }
+            IsolationChange::Close { address } => {
+                AuditMessage::cluster(format!("closed {address} to applications"))
+            }
+            IsolationChange::Exempt { application, from } => {
+                let text = match (from.network, from.system_calls) {
+                    (true, true) => "exempted it from isolation",
+                    (true, false) => "exempted its network from isolation",
+                    (false, true) => "exempted its system calls from isolation",
+                    (false, false) => "ended its exemption from isolation",
+                };
+                AuditMessage::application(application, text.to_owned())
+            }
+        })
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        match self.change {
+            IsolationChange::Switch { is_on } => {
+                if is_on {
+                    change.state.check_can_isolate()?;
+                }
+                change.state.network.isolation.is_on = Some(is_on);
+                let all = change.state.applications.keys().copied();
+                change.queue_restarts(all.collect());
+            }
+            IsolationChange::Open { address } => {
+                change.state.check_can_open(address)?;
+                change
+                    .state
+                    .network
+                    .isolation
+                    .opened
+                    .insert(canonical(address));
+            }
+            IsolationChange::Close { address } => {
+                if !change
+                    .state
+                    .network
+                    .isolation
+                    .opened
+                    .remove(&canonical(address))
+                {
+                    return Err(RejectionCode::Invalid.with(format!(
+                        "{address} is not open: `pm cluster isolate show` lists the open addresses"
+                    )));
+                }
+            }
+            IsolationChange::Exempt { application, from } => {
+                change
+                    .state
+                    .find_application(application)?
+                    .check_not_managed()?;
+                let (applications, isolation) = (
+                    &change.state.applications,
+                    &mut change.state.network.isolation,
+                );
+                isolation.exempt.insert(application, from);
+                isolation
+                    .exempt
+                    .retain(|id, from| *from != Confinement::NONE && applications.contains_key(id));
+                change.queue_restarts(vec![application]);
+            }
+        }
+        change.renew_isolation();
+        Ok(Outcome::Done)
+    }
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+/// Begins the next restart after a change, once the last one has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContinueIsolation {
+    /// The application to restart.
+    pub application: ApplicationId,
+}
+
+impl LogCommand for ContinueIsolation {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Isolation)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let application = state.applications.get(&self.application)?;
+        let text = "began a restart for a change of the isolation".to_owned();
+        state
+            .needs_restart(application)
+            .then(|| AuditMessage::application(self.application, text))
+    }
+
+    /// Each application gets one attempt. If that is refused or fails, it stays among the problems of the cluster.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if change.state.next_isolation_restart() != Some(*self) {
+            return Err(RejectionCode::Busy.with("it is not the turn of this application"));
+        }
+        let application = self.application;
+        change.state.network.isolation.waiting.remove(&application);
+        let found = change.state.applications.get(&application);
+        if found.is_some_and(|found| change.state.needs_restart(found))
+            && let Ok(Outcome::Job { job, .. }) = (Restart { application }).apply(change)
+        {
+            change.state.network.isolation.restart = Some(job);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The restart that is due, if any. An application that is busy waits until it is idle.
+    #[must_use]
+    pub fn next_isolation_restart(&self) -> Option<ContinueIsolation> {
+        if self.is_restarting_for_isolation() {
+            return None;
+        }
+        let mut waiting = self.network.isolation.waiting.iter().copied();
+        let is_ready = |id: &ApplicationId| {
+            self.applications
+                .get(id)
+                .is_none_or(|found| check_idle(found).is_ok())
+        };
+        let application = waiting.find(is_ready)?;
+        Some(ContinueIsolation { application })
+    }
+
+    pub(super) fn is_restarting_for_isolation(&self) -> bool {
+        let job = self.network.isolation.restart;
+        let job = job.and_then(|job| self.jobs.get(&job));
+        job.is_some_and(|record| record.job.finished.is_none())
+    }
+
+    /// True if an instance of the current release runs with another confinement. Managed servers are not restarted.
+    pub(super) fn runs_without(&self, application: &Application, wanted: Confinement) -> bool {
+        let current = application.current_version().into_iter();
+        let mut instances = current.flat_map(|version| self.instances_of(version));
+        application.serves.is_none()
+            && instances.any(|instance| instance.wants_process() && instance.confinement != wanted)
+    }
+
+    fn needs_restart(&self, application: &Application) -> bool {
+        let current = application.current_version();
+        current.is_some_and(|version| {
+            self.runs_without(application, self.confinement(application, version))
+        })
+    }
+
+    fn check_can_isolate(&self) -> Result<(), Rejection> {
+        let hearts = self
+            .nodes
+            .values()
+            .filter(|node| node.has_role(Role::Heart));
+        let mut descriptions = hearts.map(|node| &node.node.description).peekable();
+        if descriptions.peek().is_some() && descriptions.all(cannot_isolate) {
+            let needs = Capability::Isolation.needs();
+            return Err(RejectionCode::NotOffered.with(format!(
+                "no node can isolate applications: a node needs {needs}"
+            )));
+        }
+        Ok(())
+    }
+
+    fn check_can_open(&self, address: SocketAddr) -> Result<(), Rejection> {
+        let ip = address.ip().to_canonical();
+        if address.port() == 0 || ip.is_unspecified() || ip.is_ipv6() && ip.is_loopback() {
+            return Err(RejectionCode::Invalid.with(format!(
+                "{address} cannot be opened: name one address with its port, and 127.0.0.1 for the node itself"
+            )));
+        }
+        if self.network.isolation.opened.len() >= OPENED_MAX {
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("at most {OPENED_MAX} addresses can be open")));
+        }
+        Ok(())
+    }
+}
+
+impl Transition<'_> {
+    /// Queues the applications that may need a restart. One with a job may be about to switch to earlier instances.
+    fn queue_restarts(&mut self, mut candidates: Vec<ApplicationId>) {
+        let state = &*self.state;
+        candidates.retain(|id| {
+            state.applications.get(id).is_some_and(|found| {
+                found.serves.is_none() && (found.job.is_some() || state.needs_restart(found))
+            })
+        });
+        self.state.network.isolation.waiting.extend(candidates);
+    }
+}

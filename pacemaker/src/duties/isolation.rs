@@ -1,0 +1,42 @@
+//! The duty that restarts applications, one at a time, after a change of the isolation.
+
+use std::time::Duration;
+
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, ContinueIsolation};
+
+use super::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::raft::Proposer;
+
+/// The pause after a proposal has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Begins the restarts.
+#[derive(Clone, Debug)]
+pub(crate) struct IsolationRestarts {
+    pub(crate) proposer: Proposer,
+}
+
+impl Duty for IsolationRestarts {
+    type Key = ();
+    /// None once it has been proposed.
+    type Task = Option<ContinueIsolation>;
+
+    fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
+        let next = state.next_isolation_restart();
+        next.map(|next| ((), Some(next))).into_iter().collect()
+    }
+
+    async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
+        let Some(next) = task.take() else {
+            return AttemptOutcome::Done;
+        };
+        match propose_as_platform(&self.proposer, Command::ContinueIsolation(next)).await {
+            Ok(()) => AttemptOutcome::Done,
+            Err(reason) => {
+                tracing::debug!(application = %next.application, reason, "could not begin a restart for the isolation: trying again");
+                AttemptOutcome::RetryAfter(RETRY_DELAY)
+            }
+        }
+    }
+}

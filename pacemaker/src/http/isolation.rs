@@ -1,0 +1,25 @@
+//! The isolation of applications from each other.
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::isolation::{CHANGE, IsolationChange, IsolationView, VIEW};
+use pacemaker_core::State;
+use pacemaker_core::command::{ChangeIsolation, Command};
+
+use crate::http::Api;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::ApiResult;
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![typed(&VIEW, view), typed(&CHANGE, change)]
+}
+
+async fn view(api: Arc<Api>, _: Call) -> ApiResult<IsolationView> {
+    Ok(api.read(State::isolation_view))
+}
+
+async fn change(api: Arc<Api>, call: Call<(), NoQuery, IsolationChange>) -> ApiResult<()> {
+    let command = Command::ChangeIsolation(ChangeIsolation { change: call.body });
+    api.propose(call.key.once(command)).await.map(drop)
+}
