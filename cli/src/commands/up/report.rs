@@ -22,6 +22,34 @@ use crate::error::CommandResult;
 /// The longest wait for the first certificate. Let's Encrypt usually takes ten seconds.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// A server that is sold with 2 GB has more than this. Builds with Node.js, Java or Rust often need a gigabyte.
+const BUILD_MEMORY_BYTES: u64 = 1536 << 20;
+
+async fn memory_warnings(connection: &Connection, nodes: &[Node]) -> CommandResult<Vec<String>> {
+    let mut warnings = Vec::new();
+    for node in nodes
+        .iter()
+        .filter(|node| node.description.builds.at_once > 0)
+    {
+        let view = connection.client.node(node.id).await;
+        let load = view.map_err(connection.failed(ACTION))?.load;
+        warnings.extend(
+            load.and_then(|load| memory_warning(&node.description.name, load.memory_total)),
+        );
+    }
+    Ok(warnings)
+}
+
+/// The warning about a server that is too small for many builds. Its memory is zero if that is unknown.
+fn memory_warning(name: &str, bytes: u64) -> Option<String> {
+    (1..BUILD_MEMORY_BYTES).contains(&bytes).then(|| {
+        format!(
+            "warning: {name} has only {} MiB of memory. Many builds need more, and are ended before they harm a running application. Unless it has swap space, add 2 GB of that, or a larger node with `builds_only`.",
+            bytes >> 20
+        )
+    })
+}
+
 /// Runs the trial instances, and prints the report.
 pub(super) async fn print(
     connection: &Connection,
@@ -59,7 +87,8 @@ pub(super) async fn print(
         .and_then(|node| node.ssh_port)
         .zip(first.public.first());
     let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
-    let advice = advice(first, &nodes, hostname, arguments).await;
+    let mut advice = advice(first, &nodes, hostname, arguments).await;
+    advice.extend(memory_warnings(connection, &nodes).await?);
     let invitation = first_administrator_link(connection, &console).await?;
     let result = json!({
         "url": connection.url, "console": console, "hostname": hostname, "http": http, "https": https, "ssh": ssh,
@@ -218,4 +247,20 @@ async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String>
             network::list(&server.public)
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_server_with_less_than_2_gb_gets_a_warning() {
+        assert!(
+            memory_warning("one", 961 << 20)
+                .unwrap()
+                .contains("one has only 961 MiB")
+        );
+        assert_eq!(memory_warning("one", 1900 << 20), None);
+        assert_eq!(memory_warning("one", 0), None);
+    }
 }
