@@ -7,6 +7,7 @@ mod encrypt;
 mod firewall;
 pub(crate) mod hostname;
 pub(crate) mod init;
+mod isolate;
 pub(crate) mod rebalance;
 pub(crate) mod recover;
 mod status;
@@ -43,6 +44,8 @@ pub(crate) enum ClusterVerb {
     },
     /// Encrypt the traffic of applications between the machines, without losing a request.
     Encrypt(encrypt::EncryptArguments),
+    /// Separate the networks of applications and filter their system calls, without losing a request.
+    Isolate(isolate::IsolateArguments),
     /// Show what takes disk space, by machine and application.
     Disk,
     /// Spread the instances evenly over the machines, one at a time and without losing a request.
@@ -135,6 +138,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandR
         ClusterVerb::Check(arguments) => check::run(connection, arguments).await,
         ClusterVerb::Encrypt(arguments) => encrypt::run(connection, arguments).await,
         ClusterVerb::Firewall { change } => firewall::run(connection, change.as_ref()).await,
+        ClusterVerb::Isolate(arguments) => isolate::run(connection, arguments).await,
         ClusterVerb::Disk => disk::run(connection).await,
         ClusterVerb::Rebalance(arguments) => rebalance::run(connection, arguments).await,
         ClusterVerb::Token(arguments) => token(connection, arguments).await,

@@ -204,10 +204,11 @@ fn describe_isolation(isolation: &Isolation) -> String {
 }
 
 /// A line for each ability that comes with images, with what the node needs if it lacks it.
-fn containers(versions: &[String]) -> [(&'static str, String); 4] {
+fn containers(versions: &[String]) -> [(&'static str, String); 5] {
     [
         ("images", Capability::Images),
         ("own networks", Capability::Network),
+        ("confinement", Capability::Isolation),
         ("Dockerfiles", Capability::Buildah),
         ("apt", Capability::Apt),
     ]

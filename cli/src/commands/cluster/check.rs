@@ -5,7 +5,10 @@
 mod outside;
 mod trial;
 
+use std::net::SocketAddr;
+
 use clap::Args;
+use common::api::isolation;
 use common::api::network::VIEW;
 use common::application::image::Capability;
 use common::assignment::Files;
@@ -78,7 +81,22 @@ pub(crate) async fn findings(
         node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved
     });
     connection.progress.spin("running a trial instance …");
-    let trial = Trial::deploy(connection, hearts.clone().count(), &arguments.check_target).await;
+    // Older clusters have no isolation.
+    let isolation = connection
+        .get(&isolation::VIEW, (), ACTION)
+        .await
+        .ok()
+        .filter(|view| view.is_on);
+    let closed = isolation
+        .as_ref()
+        .map(|view| closed_addresses(&nodes, &view.opened));
+    let trial = Trial::deploy(
+        connection,
+        hearts.clone().count(),
+        &arguments.check_target,
+        closed.as_deref(),
+    )
+    .await;
     let mut findings = Vec::new();
     for node in hearts {
         findings.extend(sandbox(connection, node).await);
@@ -100,6 +118,26 @@ pub(crate) async fn findings(
     }
     connection.progress.clear();
     Ok(findings)
+}
+
+/// Programs of the nodes that an isolated application must not reach: the APIs of the first few, which always listen.
+fn closed_addresses(nodes: &[Node], opened: &[SocketAddr]) -> Vec<SocketAddr> {
+    const NODES_MAX: usize = 8;
+    let apis = nodes.iter().filter_map(|node| {
+        let port = node
+            .description
+            .api
+            .trim_end_matches('/')
+            .rsplit(':')
+            .next()?;
+        Some(SocketAddr::new(
+            node.description.address,
+            port.parse().ok()?,
+        ))
+    });
+    apis.filter(|api| !opened.contains(api))
+        .take(NODES_MAX)
+        .collect()
 }
 
 /// The features of sandboxes that a node lacks by its own account.
@@ -150,11 +188,13 @@ async fn examine(
                 .instance_log(instance.id, LogPosition::After(0), false)
                 .await
             {
-                Ok(log) => findings.extend(inside(
-                    node,
-                    &String::from_utf8_lossy(&log.bytes),
-                    &arguments.check_target,
-                )),
+                Ok(log) => {
+                    let log = String::from_utf8_lossy(&log.bytes);
+                    findings.extend(inside(node, &log, &arguments.check_target));
+                    if trial.is_confined {
+                        findings.extend(confinement(node, &log));
+                    }
+                }
                 Err(error) => findings.push(Finding::new(
                     node,
                     "has a log",
@@ -218,6 +258,32 @@ fn inside(node: &Node, log: &str, target: &agent::Endpoint) -> Vec<Finding> {
         findings.push(expect("connects", "connects out", format!("it could not connect to {target}. If the machine itself can, a rule in `nft list ruleset` drops the forwarded packets of the interfaces pm-veth*: accept them there")));
     }
     findings
+}
+
+/// Interprets the lines about the isolation of applications.
+fn confinement(node: &Node, log: &str) -> [Finding; 2] {
+    [
+        (
+            "confined",
+            "cannot reach the programs of the nodes",
+            "it connected to the API of a node",
+        ),
+        (
+            "filtered",
+            "has its system calls filtered",
+            "it has no filter, or created a user namespace",
+        ),
+    ]
+    .map(|(line, check, failure)| {
+        let problem = format!("{failure}: `pm cluster isolate show` says what is not isolated");
+        Finding::new(
+            node,
+            check,
+            log.lines()
+                .all(|printed| printed != line)
+                .then_some(problem),
+        )
+    })
 }
 
 /// A line for each check, followed by its failures.

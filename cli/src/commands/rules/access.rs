@@ -168,6 +168,13 @@ fn describe(rules: &RulesView) -> String {
             .iter()
             .map(|name| format!("The `access` of `{name}` in the manifest applies too.\n")),
     );
+    let is_restricted = rules.login
+        || !rules.users.is_empty()
+        || !rules.networks.is_empty()
+        || !rules.restricted_types.is_empty();
+    if is_restricted && rules.is_open_to_neighbors {
+        text.push_str("These rules hold only at the routers. Applications that are not isolated, with their builds and previews, can connect past them as any user: see `pm cluster isolate show`.\n");
+    }
     text
 }
 

@@ -70,7 +70,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
         }
     }
     record_progress(connection, None)?;
-    for problem in connection.get(&network::VIEW, (), ACTION).await?.problems {
+    let mut problems = connection.get(&network::VIEW, (), ACTION).await?.problems;
+    problems.extend(
+        connection
+            .get(&common::api::isolation::VIEW, (), ACTION)
+            .await?
+            .problems,
+    );
+    for problem in problems {
         connection.inform(&format!("notice: {problem}"));
     }
     let nodes: Vec<NodeId> = upgraded.iter().map(|(node, _)| *node).collect();

@@ -1,6 +1,7 @@
 //! Deploys and deletes the trial application.
 
 use std::fs;
+use std::net::SocketAddr;
 
 use common::api::InstanceView;
 use common::api::applications::DELETE;
@@ -22,21 +23,32 @@ pub(super) const TYPE: &str = "trial";
 pub(super) struct Trial {
     pub(super) url: String,
     pub(super) instances: Vec<InstanceView>,
+    /// True in an isolated cluster.
+    pub(super) is_confined: bool,
 }
 
 impl Trial {
-    /// Starts this many instances, which the cluster spreads over its nodes.
+    /// Starts this many instances, which the cluster spreads over its nodes. They try to connect to `target`, and to
+    /// the `closed` addresses of an isolated cluster.
     pub(super) async fn deploy(
         connection: &Connection,
         quantity: usize,
         target: &agent::Endpoint,
+        closed: Option<&[SocketAddr]>,
     ) -> CommandResult<Self> {
         // An interrupted check leaves its application behind.
         delete(connection).await?;
+        let is_confined = closed.is_some();
+        let closed: Vec<String> = closed
+            .into_iter()
+            .flatten()
+            .map(|address| format!("{}:{}", address.ip(), address.port()))
+            .collect();
+        let env = json!({ "TARGET_HOST": target.host, "TARGET_PORT": target.port.to_string(), "NODE_APIS": closed.join(" ") });
         // With `port`, it gets an own network, which depends on more of the machine.
         let manifest = json!({
             "manifest": { "format": 1 },
-            "application": { "name": TRIAL_APPLICATION, "env": { "TARGET_HOST": target.host, "TARGET_PORT": target.port.to_string() } },
+            "application": { "name": TRIAL_APPLICATION, "env": env },
             "instances": [{
                 "name": TYPE, "quantity": quantity.max(1), "port": 8080, "limits": { "memory": format!("{}M", MEMORY_BYTES >> 20) },
                 "runtime": { "plugin": common::manifest::runtime::SHELL, "version": 1, "parameters": { "launch_command": "bash trial.sh" } },
@@ -59,6 +71,7 @@ impl Trial {
             .versions
             .into_iter();
         Ok(Self {
+            is_confined,
             url: deployed.urls.into_iter().next().unwrap_or_default(),
             instances: versions
                 .flat_map(|version| version.instance_types)
