@@ -1,6 +1,8 @@
 //! Applications in sandboxes of their own: what they find there, and what two hostile ones do to their neighbours.
 
+mod confinement;
 mod machine;
+mod memory;
 mod version_2;
 
 use std::collections::BTreeSet;

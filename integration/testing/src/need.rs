@@ -18,6 +18,7 @@ macro_rules! programs {
 
 programs! {
     APACHE: "apache2" from "apache2-bin",
+    APPARMOR_PARSER: "apparmor_parser" from "apparmor",
     APT: "apt-get" from "apt",
     BUILDAH: "buildah" from "buildah",
     BUSYBOX: "busybox" from "busybox-static",
@@ -62,6 +63,18 @@ pub const ROOT: Need = new(
     "root",
     "run the tests as root, in a container with `--privileged`",
     || succeeds("unshare", &["--mount", "--net", "true"]),
+);
+/// A kernel that enforces the profiles of AppArmor.
+pub const APPARMOR: Need = new(
+    "AppArmor",
+    "boot with `apparmor=1`; `--all` also runs this test in user-mode Linux",
+    || existing("/sys/kernel/security/apparmor"),
+);
+/// A memory controller below which a test can put a whole cluster. In version 2, instances are outside of it.
+pub const MEMORY_CGROUP_V1: Need = new(
+    "cgroups of version 1",
+    "boot with `systemd.unified_cgroup_hierarchy=0`",
+    || existing("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
 );
 /// The device that turns files into disks.
 pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || {

@@ -17,6 +17,7 @@ pub(crate) mod faults;
 mod handover;
 mod https;
 mod images;
+mod isolation;
 mod logs;
 mod membership;
 mod moves;

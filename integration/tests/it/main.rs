@@ -59,6 +59,8 @@ mod images;
 #[cfg(test)]
 mod interfaces;
 #[cfg(test)]
+mod isolation;
+#[cfg(test)]
 mod keep;
 #[cfg(test)]
 mod kinds;

@@ -14,7 +14,7 @@ use crate::node::{Node, eventually};
 const IDLE: &str = "exec sleep 1000";
 
 /// A node with an idle instance 1, and the version of its control groups.
-async fn node_with_groups() -> (Node, u32) {
+pub(super) async fn node_with_groups() -> (Node, u32) {
     let (node, found) =
         node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
     let version = found.control_groups.unwrap();
@@ -25,7 +25,7 @@ async fn node_with_groups() -> (Node, u32) {
 }
 
 /// The control group of instance 1 for a controller.
-fn group(node: &Node, controller: &str) -> PathBuf {
+pub(super) fn group(node: &Node, controller: &str) -> PathBuf {
     let text = fs::read(node.instance_directory(1).join("run/specification.json")).unwrap();
     let stored: serde_json::Value = serde_json::from_slice(&text).unwrap();
     let paths = &stored["specification"]["house"]["group"]["places"];
@@ -56,18 +56,15 @@ async fn instances_get_four_times_the_cpu_weight_of_builds() {
 /// A memory limit on a heart's group, which is a small machine to its instances.
 ///
 /// It is lifted afterwards, because a later heart may get the same group. Holds each file with its value for no limit.
-struct SmallMachine(Vec<(PathBuf, &'static str)>);
+pub(super) struct SmallMachine(Vec<(PathBuf, &'static str)>);
 
 impl SmallMachine {
-    fn make(instance: &Path, version: u32) -> Self {
+    pub(super) fn make(instance: &Path, version: u32, size: &'static str) -> Self {
         let limits = match version {
-            2 => [
-                ("memory.max", "16M", "max"),
-                ("memory.swap.max", "0", "max"),
-            ],
+            2 => [("memory.max", size, "max"), ("memory.swap.max", "0", "max")],
             _ => [
-                ("memory.limit_in_bytes", "16M", "-1"),
-                ("memory.memsw.limit_in_bytes", "16M", "-1"),
+                ("memory.limit_in_bytes", size, "-1"),
+                ("memory.memsw.limit_in_bytes", size, "-1"),
             ],
         };
         let mut machine = Self(Vec::new());
@@ -93,7 +90,7 @@ impl Drop for SmallMachine {
 #[tokio::test(flavor = "multi_thread")]
 async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
     let (node, version) = node_with_groups().await;
-    let _small = SmallMachine::make(&group(&node, "memory"), version);
+    let _small = SmallMachine::make(&group(&node, "memory"), version, "16M");
 
     let mut greedy = inputs(&node, 7, 2, "x=xxxxxxxx; while :; do x=$x$x; done");
     greedy.limits.memory = Some(4 << 30);

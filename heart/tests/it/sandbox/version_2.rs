@@ -1,5 +1,5 @@
 //! The same tests on a kernel with cgroups of version 2, which this machine may not have: user-mode Linux boots in a
-//! second on the machine's own files. It also has a file system with quotas, which this machine may not know.
+//! second on the machine's own files. It also has AppArmor, and a file system with quotas.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -23,6 +23,7 @@ mount -t proc proc /proc
 set -e
 trap 'echo o > /proc/sysrq-trigger; sleep 10' EXIT
 mount -t sysfs sys /sys
+mount -t securityfs security /sys/kernel/security
 insmod "/usr/lib/uml/modules/$(uname -r)/kernel/fs/quota/quota_tree.ko"
 insmod "/usr/lib/uml/modules/$(uname -r)/kernel/fs/quota/quota_v2.ko"
 mount -o prjquota /dev/ubda /mnt
@@ -60,6 +61,7 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
     require(&[
         need::ROOT,
         need::USER_MODE_LINUX,
+        need::APPARMOR_PARSER,
         need::IPROUTE,
         need::EXT4,
         need::XFS,

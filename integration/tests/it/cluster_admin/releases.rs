@@ -77,6 +77,32 @@ impl Admin {
         bail!("none of {machines:?} leads")
     }
 
+    /// Isolates an upgraded cluster while each router has requests. Without root, it cannot be isolated.
+    async fn isolate_under_load(&self) -> Result<()> {
+        let isolate = ["cluster", "isolate", "--yes"];
+        if !rustix::process::geteuid().is_root() {
+            return self.pm(&isolate).await?.failure().map(drop);
+        }
+        let loads = (1..=3).map(|machine| {
+            Ok(Load::start(
+                self.router(machine).parse()?,
+                HOST,
+                CONNECTIONS,
+            ))
+        });
+        let loads: Vec<Load> = loads.collect::<Result<_>>()?;
+        let output = self.pm(&isolate).await?.success()?;
+        assert!(
+            output.stderr.contains("restarts default/hello"),
+            "{output:?}"
+        );
+        for load in loads {
+            load.wait_for(REQUESTS).await?;
+            load.stop().await.all_answered()?;
+        }
+        Ok(())
+    }
+
     /// Each pacemaker changes something, and another is asked to do it once more.
     async fn exercise(&self, clients: &Clients, site: &TestApp, round: &str) -> Result<()> {
         for (machine, client) in clients {
@@ -193,7 +219,7 @@ async fn check_interop(released: Released) -> Result<()> {
             .await?;
     }
     assert_eq!(stubs().await?, count);
-    Ok(())
+    admin.isolate_under_load().await
 }
 
 #[tokio::test]
@@ -218,6 +244,18 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
             .await?;
         admin.join(machine, text(&token["join_command"])?)?;
         admin.wait_for_nodes(count).await?;
+    }
+    if admin.json(&["cluster", "isolate", "show"]).await?["is_on"] == true {
+        let status = admin.pm(&["cluster", "status"]).await?.stdout;
+        assert_eq!(
+            status.matches("because it cannot isolate").count(),
+            2,
+            "{status}"
+        );
+        admin
+            .pm(&["cluster", "isolate", "--off"])
+            .await?
+            .success()?;
     }
     let mut site = TestApp::site("hello", "one")?;
     site.set("/instances/0/quantity", 3.into())?;

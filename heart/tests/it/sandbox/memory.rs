@@ -1,0 +1,58 @@
+//! When memory runs out, only the culprit ends.
+
+use std::fs;
+
+use common::id::InstanceId;
+use common::instance::InstanceState;
+
+use super::machine::{SmallMachine, group, node_with_groups};
+use super::{inputs, output, wait_for_output};
+
+/// Starts workers of 4 MB, each smaller than its neighbor's one process.
+const MANY_WORKERS: &str = "while :; do (x=$(head -c 4000000 /dev/zero | tr '\\0' x); sleep 1000; : \"$x\") & sleep 0.02; done";
+const ONE_PROCESS: &str =
+    "x=$(head -c 20000000 /dev/zero | tr '\\0' x); echo ready; sleep 1000; : \"$x\"";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn application_with_many_small_processes_is_ended_instead_of_a_larger_process() {
+    let (node, version) = node_with_groups().await;
+    let _small = SmallMachine::make(&group(&node, "memory"), version, "256M");
+    let neighbor = inputs(&node, 6, 2, ONE_PROCESS);
+    node.pacemaker.assign_instances(vec![neighbor.clone()]);
+    wait_for_output(&node, 2, "ready").await;
+    let before = node.wait_for_state(2, InstanceState::Running).await;
+    let mut greedy = inputs(&node, 7, 3, MANY_WORKERS);
+    greedy.subject.application = "greedy".parse().unwrap();
+
+    node.pacemaker.assign_instances(vec![neighbor, greedy]);
+
+    wait_for_output(&node, 3, "`greedy` used the most").await;
+    assert!(output(&node, 3).contains("`pm set greedy limits.memory="));
+    assert_eq!(
+        node.pacemaker.instance(InstanceId(2)).unwrap().pid,
+        before.pid
+    );
+    assert_eq!(output(&node, 2), "ready\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kernel_prefers_applications_to_managed_servers() {
+    let (node, _) = node_with_groups().await;
+    let mut server = inputs(&node, 7, 3, "exec sleep 1000");
+    server.is_server = true;
+
+    node.pacemaker
+        .assign_instances(vec![inputs(&node, 6, 2, "exec sleep 1000"), server]);
+
+    let mut scores = Vec::new();
+    for instance in [2, 3] {
+        let pid = node
+            .wait_for_state(instance, InstanceState::Running)
+            .await
+            .pid
+            .unwrap();
+        let score = fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap();
+        scores.push(score.trim().parse::<i32>().unwrap());
+    }
+    assert!(scores[0] >= scores[1] + 500, "{scores:?}");
+}
