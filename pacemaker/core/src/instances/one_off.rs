@@ -96,22 +96,29 @@ impl State {
             }
             ClientPurpose::FilesOn(node) => version.pin_to_data_node(Some(self.key_of(Some(node)))),
         }
-        // The shell of a database can run any program. The leader's tasks need the pacemakers and new servers.
-        let confinement = if purpose == ClientPurpose::User {
-            self.confinement(application, &version)
-        } else {
-            Confinement::NONE
+        // The shell of a database can run any program. The leader's tasks need the pacemakers and new servers, so they
+        // stay in the machine's network. They get neither the package nor the variables, which could replace `tar`.
+        let mut confinement = self.confinement(application, &version);
+        let is_stripped = purpose != ClientPurpose::User
+            && confinement != Confinement::NONE
+            && application.serves.is_none();
+        if purpose != ClientPurpose::User {
+            confinement = Confinement::NONE;
+        }
+        if is_stripped {
+            version.package = Some(PackageReference::empty());
+        }
+        let release = ReleaseRef {
+            application,
+            version: &version,
+            confinement,
         };
-        self.one_off_of(
-            ReleaseRef {
-                application,
-                version: &version,
-                confinement,
-            },
-            None,
-            id,
-            tried,
-        )
+        let (node, mut assigned) = self.one_off_of(release, None, id, tried)?;
+        if is_stripped {
+            assigned.env.clear();
+            assigned.secrets.clear();
+        }
+        Ok((node, assigned))
     }
 
     /// The version with the credentials of all services whose data is kept, including those that only earlier versions
