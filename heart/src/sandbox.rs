@@ -123,6 +123,9 @@ pub struct Sandbox {
     /// True if its system calls are filtered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub filters_calls: bool,
+    /// True if it has only the node's programs, without the package's Debian packages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_apt_layer: bool,
 }
 
 /// The files of a package.

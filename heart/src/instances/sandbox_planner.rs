@@ -437,6 +437,7 @@ impl SandboxPlanner {
             users: None,
             network: None,
             rank: Some(inputs.rank),
+            ignores_apt_layer: false,
             filters_calls: inputs.filters_calls,
             kept: None,
             heart: heart.to_owned(),

@@ -57,6 +57,9 @@ impl Sandbox {
 
     /// Puts the files of the package's Debian packages over the node's, if it has any.
     pub(super) fn mount_apt_layer(&self, site: &Path) -> io::Result<()> {
+        if self.ignores_apt_layer {
+            return Ok(());
+        }
         let (Files::Own(package) | Files::Layered { tree: package, .. }) = &self.files;
         let package = File::open(package)?;
         let open = || {

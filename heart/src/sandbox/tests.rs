@@ -18,6 +18,7 @@ fn sandbox(dir: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
         users: None,
         network: None,
         rank: None,
+        ignores_apt_layer: false,
         filters_calls: false,
         beside: None,
         kept: None,

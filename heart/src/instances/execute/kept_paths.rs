@@ -24,6 +24,7 @@ use crate::process::runs;
 use crate::process::script::Scripts;
 use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
 use crate::sandbox::MemoryRank;
+use crate::sandbox::Sandbox;
 use crate::sandbox::{DataDirectories, KeptMounts, Priority, chown_all};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
@@ -192,7 +193,11 @@ impl KeepSetup<'_> {
             limit: STEP_LIMIT,
             code: FailureCode::Disk,
             lease: None,
-            sandbox: sandbox.transpose()?,
+            // This script is not confined, so a package must not replace its programs.
+            sandbox: sandbox.transpose()?.map(|sandbox| Sandbox {
+                ignores_apt_layer: true,
+                ..sandbox
+            }),
         };
         let outcome = scripts.run(&self.heart.runs, self.cancelled).await;
         outcome.map_err(|failure| {
