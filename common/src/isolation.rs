@@ -6,6 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The variable that tells a managed server not to connect to addresses that its clients name.
+pub const ISOLATED_VARIABLE: &str = "SERVER_ISOLATED";
+
 /// The parts of isolation that apply to a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

@@ -7,6 +7,7 @@ use std::process::Command;
 use std::{fs, io};
 
 use common::digest::Digest;
+use common::isolation::ISOLATED_VARIABLE;
 use common::secret::Secret;
 
 use super::{ServerKind, ServerSettings};
@@ -25,6 +26,9 @@ pub(super) const REDIS: ServerKind = ServerKind {
 
 /// The beginning of the default account's line in the file of accounts.
 const DEFAULT: &str = "user default ";
+
+/// The commands with which a client makes the server connect to any address, from the machine's network.
+const CONNECTING_COMMANDS: [&str; 3] = ["MIGRATE", "REPLICAOF", "SLAVEOF"];
 
 fn command(settings: &ServerSettings) -> io::Result<Command> {
     let data = settings.directory("redis", |data| fs::create_dir(data))?;
@@ -52,6 +56,12 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     });
     command.arg("--port").arg(settings.port.to_string());
     command.arg("--dir").arg(data);
+    if std::env::var_os(ISOLATED_VARIABLE).is_some() {
+        // The application's account may change the accounts, so those cannot forbid anything.
+        for name in CONNECTING_COMMANDS {
+            command.args(["--rename-command", name, ""]);
+        }
+    }
     Ok(command)
 }
 

@@ -7,7 +7,7 @@ use common::application::image::{ImageSpec, RegistryAccess};
 use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageReference, Subject};
 use common::id::{InstanceId, InstanceTypeName, JobId, NodeId};
 use common::instance::InstanceGoal;
-use common::isolation::Confinement;
+use common::isolation::{Confinement, ISOLATED_VARIABLE};
 use common::job::StepName;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
 
@@ -156,7 +156,7 @@ impl State {
         })
     }
 
-    /// Tells a managed server its role, and whether its clients connect directly.
+    /// Tells a managed server its role, whether the cluster is isolated, and whether its clients connect directly.
     fn add_server_variables(
         &self,
         application: &Application,
@@ -171,6 +171,9 @@ impl State {
                 STANDBY_SLOT
             };
             env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
+        }
+        if application.serves.is_some() && self.is_isolated() {
+            env.insert(ISOLATED_VARIABLE.to_owned(), true.to_string());
         }
         if self.is_reached_directly(application) {
             env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
