@@ -119,8 +119,12 @@ pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
 /// or those to which their server has moved.
 pub const FORWARDED: &str = "forwarded";
 
-/// Replaces the address in opened credentials with the one under [`FORWARDED`], if there is one.
+/// The key that marks the copy of credentials which another application's manifest has written by hand.
+pub const HAND_WRITTEN: &str = "pm-hand-written";
+
+/// Replaces the address in opened credentials with the one under [`FORWARDED`], if there is one, and removes our marks.
 pub fn forward(credentials: &mut Map<String, Value>) {
+    credentials.remove(HAND_WRITTEN);
     let Some(Value::Object(forwarded)) = credentials.remove(FORWARDED) else {
         return;
     };

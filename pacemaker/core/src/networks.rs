@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use common::application::image::Capability;
 use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::assignment::ServiceCredentials;
-use common::credentials::{FORWARDED, address};
+use common::credentials::{FORWARDED, HAND_WRITTEN, address};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::isolation::Confinement;
 use common::manifest::service::KINDS;
@@ -125,7 +125,7 @@ impl State {
         let provided = services.filter(|service| self.is_provided(application.id, service));
         provided
             .filter_map(|service| credentials.get(service.name.as_str())?.reveal().as_object())
-            .filter(|known| !known.contains_key(FORWARDED))
+            .filter(|known| !known.contains_key(FORWARDED) && !known.contains_key(HAND_WRITTEN))
             .filter_map(|known| {
                 address(known).or_else(|| endpoint_address(known.get("endpoint")?.as_str()?))
             })
@@ -139,9 +139,10 @@ impl State {
             Source::Borrowed(origin) => {
                 let lender = self.applications.get(&origin.application).into_iter();
                 let mut lent = lender.flat_map(|lender| &lender.services);
-                lent.any(|lent| {
+                // Copies from before protocol version 5 have no mark.
+                !lent.any(|lent| {
                     lent.name == origin.service
-                        && self.source_of(origin.application, lent) != Source::Free
+                        && self.source_of(origin.application, lent) == Source::Free
                 })
             }
             Source::Own(_) | Source::Offered(_) | Source::Gone => true,
@@ -271,11 +272,11 @@ impl State {
         all: &mut ServiceCredentials,
     ) -> Option<Peer> {
         let owner = application.id;
-        if !self.is_provided(owner, service) {
-            return None;
-        }
         let credentials = all.get_mut(service.name.as_str())?;
         let mut known = credentials.reveal().as_object()?.clone();
+        if !self.is_provided(owner, service) || known.contains_key(HAND_WRITTEN) {
+            return None;
+        }
         let protocol = known.get("protocol")?.as_str()?;
         let port = KINDS
             .iter()

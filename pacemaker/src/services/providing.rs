@@ -250,8 +250,7 @@ impl ServiceDuty {
                         io::Error::other("the application that it belongs to does not use it now")
                     };
                     let issued = issued.ok_or_else(not_found).map_err(named)?;
-                    let issued = issued.reveal().as_object().cloned().unwrap_or_default();
-                    credentials.extend([with_provider(service, issued)]);
+                    credentials.extend([with_provider(service, borrowed_copy(issued.reveal()))]);
                     continue;
                 }
                 (Source::Own(kind), ServiceGoal::Present) => {
@@ -346,6 +345,15 @@ pub(super) async fn with_timeout<T>(action: impl Future<Output = io::Result<T>>)
     tokio::time::timeout(TIMEOUT, action)
         .await
         .map_err(timed_out)?
+}
+
+/// A copy of another application's credentials. Own networks do not trust the address in hand-written ones.
+fn borrowed_copy(issued: &Value) -> Map<String, Value> {
+    let mut copy = issued.as_object().cloned().unwrap_or_default();
+    if issued["provider"] == common::application::PARAMETERS {
+        copy.insert(credentials::HAND_WRITTEN.to_owned(), true.into());
+    }
+    copy
 }
 
 /// Seals secret credentials, so that only pacemakers can read them in the log and in the state.
