@@ -142,6 +142,15 @@ impl LogCommand for ContinueIsolation {
         }
         let application = self.application;
         change.state.network.isolation.waiting.remove(&application);
+        // A rollback would bring its instances back as they are.
+        if change
+            .state
+            .applications
+            .get(&application)
+            .is_some_and(|found| change.state.is_warm_outdated(found))
+        {
+            change.stop_warm(application);
+        }
         let found = change.state.applications.get(&application);
         if found.is_some_and(|found| change.state.needs_restart(found))
             && let Ok(Outcome::Job { job, .. }) = (Restart { application }).apply(change)
@@ -190,6 +199,18 @@ impl State {
         })
     }
 
+    /// True if the previous release is still running with another confinement.
+    fn is_warm_outdated(&self, application: &Application) -> bool {
+        let warm = application
+            .warm
+            .and_then(|warm| application.versions.get(&warm.version));
+        warm.is_some_and(|version| {
+            let wanted = self.confinement(application, version);
+            self.instances_of(version)
+                .any(|instance| instance.confinement != wanted)
+        })
+    }
+
     fn check_can_isolate(&self) -> Result<(), Rejection> {
         let hearts = self
             .nodes
@@ -226,7 +247,10 @@ impl Transition<'_> {
         let state = &*self.state;
         candidates.retain(|id| {
             state.applications.get(id).is_some_and(|found| {
-                found.serves.is_none() && (found.job.is_some() || state.needs_restart(found))
+                found.serves.is_none()
+                    && (found.job.is_some()
+                        || state.needs_restart(found)
+                        || state.is_warm_outdated(found))
             })
         });
         self.state.network.isolation.waiting.extend(candidates);
