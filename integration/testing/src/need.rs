@@ -64,18 +64,25 @@ pub const ROOT: Need = new(
     "run the tests as root, in a container with `--privileged`",
     || succeeds("unshare", &["--mount", "--net", "true"]),
 );
-/// A kernel that enforces the profiles of AppArmor.
-pub const APPARMOR: Need = new(
-    "AppArmor",
-    "boot with `apparmor=1`; `--all` also runs this test in user-mode Linux",
-    || existing("/sys/kernel/security/apparmor"),
-);
+/// A kernel that enforces the profiles of AppArmor. CI may skip this test, because it also runs in user-mode Linux.
+pub const APPARMOR: Need = Need {
+    is_optional: true,
+    ..new(
+        "AppArmor",
+        "boot with `security=apparmor`; `--all` also runs this test in user-mode Linux",
+        || existing("/sys/kernel/security/apparmor"),
+    )
+};
 /// A memory controller below which a test can put a whole cluster. In version 2, instances are outside of it.
-pub const MEMORY_CGROUP_V1: Need = new(
-    "cgroups of version 1",
-    "boot with `systemd.unified_cgroup_hierarchy=0`",
-    || existing("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
-);
+/// CI may skip this test, because `heart` has a smaller one for both versions.
+pub const MEMORY_CGROUP_V1: Need = Need {
+    is_optional: true,
+    ..new(
+        "cgroups of version 1",
+        "boot with `systemd.unified_cgroup_hierarchy=0`",
+        || existing("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
+    )
+};
 /// The device that turns files into disks.
 pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || {
     existing("/dev/loop-control")

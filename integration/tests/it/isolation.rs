@@ -3,11 +3,13 @@
 mod memory;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, PmOutput, TestApp, eventually};
+use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
-use testing::{need, require};
+use testing::{Need, need, require};
 
 use crate::support::{body, deploy, pm_line};
+
+const NEEDS: [Need; 4] = [need::ROOT, need::IPROUTE, need::NFTABLES, need::BUSYBOX];
 
 /// The output of a command that must succeed.
 async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
@@ -28,14 +30,22 @@ async fn abilities(dev: &DevProcess, port: u16) -> Result<String> {
 }
 
 async fn start() -> Result<DevProcess> {
-    require(&[need::ROOT, need::IPROUTE, need::NFTABLES, need::BUSYBOX]);
+    require(&NEEDS);
     DevProcess::start().await
 }
 
 #[tokio::test]
 async fn isolating_and_going_back_loses_no_request() -> Result<()> {
-    let dev = start().await?;
-    deploy(&dev, &TestApp::site("wiki", "private")?).await?;
+    require(&NEEDS);
+    let options = DevOptions {
+        watch_window: Some(600),
+        ..DevOptions::default()
+    };
+    let dev = DevProcess::start_with(options).await?;
+    let wiki = TestApp::site("wiki", "first")?;
+    deploy(&dev, &wiki).await?;
+    wiki.file("site/index.html", "private")?;
+    deploy(&dev, &wiki).await?;
     let mut shop = TestApp::server("shop", "goods")?;
     deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
     let password = ["access", "password", "wiki", "reader"];
@@ -65,6 +75,16 @@ async fn isolating_and_going_back_loses_no_request() -> Result<()> {
     );
     assert_eq!(abilities(&dev, wiki_port().await?).await?, "");
     assert!(!pm(&dev, "access show wiki").await?.contains("past them"));
+    pm(&dev, "release promote wiki 1 --yes").await?;
+    let is_filtered = [
+        "exec",
+        "wiki",
+        "--",
+        "grep",
+        "^Seccomp_filters:.[2-9]",
+        "/proc/self/status",
+    ];
+    dev.pm(&is_filtered).await?.success()?;
     pm(&dev, "cluster isolate --off --yes").await?;
     assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
     load.wait_for(20).await?;
@@ -75,7 +95,7 @@ async fn isolating_and_going_back_loses_no_request() -> Result<()> {
 
 #[tokio::test]
 async fn administrator_opens_an_address_and_exempts_an_application() -> Result<()> {
-    let dev = start().await?;
+    let mut dev = start().await?;
     pm(&dev, "cluster isolate").await?;
     deploy(&dev, &TestApp::site("wiki", "private")?).await?;
     deploy(&dev, &TestApp::server("shop", "goods")?).await?;
@@ -100,6 +120,14 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
         assert_eq!(abilities(&dev, port).await?, expected, "{change}");
     }
 
+    dev.kill().await?;
+    dev.spawn()?;
+    dev.ready().await?;
+    assert!(
+        pm(&dev, "cluster isolate show")
+            .await?
+            .contains("are isolated")
+    );
     let request = format!(
         "busybox wget -qO- --header Host:{} http://{}/",
         DevProcess::host("wiki"),
@@ -125,8 +153,9 @@ async fn application_that_needs_the_machines_network_keeps_running_and_is_named(
     )
     .await?;
 
-    let output = dev.pm(&["cluster", "isolate", "--yes"]).await?.failure()?;
+    let output = dev.pm(&["cluster", "isolate", "--yes"]).await?;
 
+    assert_eq!(output.code, Some(3));
     assert!(output.stdout.contains("`pm restart shop`"), "{output:?}");
     assert_eq!(body(&dev, "shop").await?, "goods");
     let status: Value = dev
@@ -139,6 +168,57 @@ async fn application_that_needs_the_machines_network_keeps_running_and_is_named(
             .contains("does not run with the chosen isolation"),
         "{status}"
     );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<()> {
+    require(&[need::REDIS]);
+    let dev = start().await?;
+    pm(&dev, "cluster isolate").await?;
+    let api = dev
+        .api()?
+        .rsplit(':')
+        .next()
+        .context("a port")?
+        .parse::<u16>()?;
+    let mut shop = TestApp::server("shop", "goods")?;
+    let by_hand = json!({ "protocol": "redis", "hostname": "127.0.0.1", "port": api });
+    let services = json!([
+        { "name": "cache", "plugin": "paasmaker.service.redis" },
+        { "name": "fake", "plugin": "paasmaker.service.parameters", "parameters": by_hand },
+    ]);
+    // Each program of the package leaves a mark if the platform runs it.
+    let marked = format!(
+        "#!/bin/sh\\ntouch {}/ran\\nexit 1\\n",
+        dev.shared().display()
+    );
+    let build = format!(
+        "mkdir -p bin .pm-apt/usr/bin; for file in bin/tar .pm-apt/usr/bin/mkdir; do printf '{marked}' > $file; chmod +x $file; done"
+    );
+    shop.set("/services", services)?.prepare(&[&build])?;
+    shop.set(
+        "/application/env",
+        json!({ "PATH": "/app/bin:/usr/local/bin:/usr/bin:/bin" }),
+    )?;
+    deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
+    deploy(&dev, &TestApp::server("blog", "posts")?).await?;
+    pm(&dev, "service attach blog fake --of shop").await?;
+
+    pm(&dev, "service backup shop kept").await?;
+    let script = "redis-cli -u $REDIS_URL migrate 127.0.0.1 1 key 0 1";
+    let migrate = dev.pm(&["run", "shop", "--", "sh", "-c", script]).await?;
+
+    assert!(!dev.shared().join("ran").exists());
+    assert!(migrate.stdout.contains("unknown command"), "{migrate:?}");
+    for application in ["shop", "blog"] {
+        let script =
+            format!("! grep fake /etc/hosts && ! busybox nc -w 5 127.0.0.1 {api} </dev/null");
+        dev.pm(&["run", application, "--", "sh", "-c", &script])
+            .await?
+            .success()?;
+    }
     dev.mark_passed();
     Ok(())
 }

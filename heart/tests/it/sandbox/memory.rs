@@ -8,15 +8,18 @@ use common::instance::InstanceState;
 use super::machine::{SmallMachine, group, node_with_groups};
 use super::{inputs, output, wait_for_output};
 
-/// Starts workers of 4 MB, each smaller than its neighbor's one process.
-const MANY_WORKERS: &str = "while :; do (x=$(head -c 4000000 /dev/zero | tr '\\0' x); sleep 1000; : \"$x\") & sleep 0.02; done";
+/// Starts workers of 8 MB, each smaller than its neighbor's one process. `dd` holds its block while the pipe is full.
+///
+/// A real machine does not shrink, so the agent may look at the test's limit only after two seconds.
+const MANY_WORKERS: &str =
+    "sleep 2; while :; do dd if=/dev/zero bs=8M | sleep 1000 & sleep 0.02; done";
 const ONE_PROCESS: &str =
-    "x=$(head -c 20000000 /dev/zero | tr '\\0' x); echo ready; sleep 1000; : \"$x\"";
+    "dd if=/dev/zero bs=24M | (head -c 1 > /dev/null; echo ready; sleep 1000)";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn application_with_many_small_processes_is_ended_instead_of_a_larger_process() {
     let (node, version) = node_with_groups().await;
-    let _small = SmallMachine::make(&group(&node, "memory"), version, "256M");
+    let _small = SmallMachine::make(&group(&node, "memory"), version, "176M");
     let neighbor = inputs(&node, 6, 2, ONE_PROCESS);
     node.pacemaker.assign_instances(vec![neighbor.clone()]);
     wait_for_output(&node, 2, "ready").await;
@@ -32,6 +35,7 @@ async fn application_with_many_small_processes_is_ended_instead_of_a_larger_proc
         node.pacemaker.instance(InstanceId(2)).unwrap().pid,
         before.pid
     );
+    // The shell would report that `dd` was killed.
     assert_eq!(output(&node, 2), "ready\n");
 }
 

@@ -47,7 +47,11 @@ fn cgroup_v2_also_isolates_applications() {
         "-E",
         "quotatype=prjquota",
     ];
-    passes_in_guest(&ext4, &[], "--skip missing_controller sandbox::");
+    passes_in_guest(
+        &ext4,
+        &["security=apparmor"],
+        "--skip missing_controller sandbox::",
+    );
 }
 
 #[test]

@@ -173,8 +173,8 @@ fn image(targets: &Targets) -> Result<TestApp> {
     let runtime =
         json!({ "plugin": "paasmaker.runtime.image", "version": 1, "parameters": { "build": {} } });
     image.set(
-        "/instances/0",
-        json!({ "name": "web", "runtime": runtime, "stop": { "signal": "KILL" } }),
+        "/instances",
+        json!([{ "name": "web", "runtime": runtime, "stop": { "signal": "KILL" } }]),
     )?;
     Ok(image)
 }
