@@ -4,13 +4,16 @@
 //! agent adds up what each application uses, and acts first.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
+use std::{fs, thread};
 
 use common::size::ByteSize;
 use common::workspace::DEFAULT_WORKSPACE;
-use tokio::time::{Instant, sleep_until};
+use rustix::process::setpriority_process;
+use rustix::thread::gettid;
 
 use super::execute::Executor;
 use crate::machine::directories::{Directories, run_directories};
@@ -29,6 +32,9 @@ const DELAY_MILLIS: (u64, u64) = (10, 2000);
 /// The pause after a search for a culprit, which reads the specifications of all runs.
 const SEARCH_DELAY: Duration = Duration::from_millis(100);
 
+/// The highest priority of an ordinary thread.
+const NICENESS: i32 = -20;
+
 /// A run that could be ended. Managed servers never are.
 #[derive(Debug)]
 struct RunMemory {
@@ -44,17 +50,28 @@ struct RunFiles {
 }
 
 /// Watches the memory until the agent shuts down.
+///
+/// It has its own thread with a high priority, because it must not wait behind the requests of a busy router.
 pub(crate) async fn guard(executor: Executor) {
-    loop {
-        let shared = executor.clone();
-        let checking = move || check(shared.planner.groups()?, &shared.directories);
-        let delay = tokio::task::spawn_blocking(checking).await.ok().flatten();
-        let delay = delay.unwrap_or(Duration::from_millis(DELAY_MILLIS.1));
-        tokio::select! {
-            () = executor.shutdown.cancelled() => return,
-            () = sleep_until(Instant::now() + delay) => {}
+    let (_running, stopped) = mpsc::channel::<()>();
+    let (planner, directories) = (Arc::clone(&executor.planner), executor.directories.clone());
+    let watch = move || {
+        // Without root, the priority stays ordinary.
+        setpriority_process(Some(gettid()), NICENESS).ok();
+        while let Some(delay) = planner.groups().map(|groups| check(groups, &directories)) {
+            let delay = delay.unwrap_or(Duration::from_millis(DELAY_MILLIS.1));
+            if stopped.recv_timeout(delay) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
         }
+    };
+    if let Err(error) = thread::Builder::new()
+        .name("memory".to_owned())
+        .spawn(watch)
+    {
+        tracing::error!(%error, "could not watch the memory: only the kernel ends processes when it runs out");
     }
+    executor.shutdown.cancelled().await;
 }
 
 /// Ends a run if that is necessary. Returns the time until the next check; none if memory cannot be measured.
