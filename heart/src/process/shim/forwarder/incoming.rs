@@ -31,8 +31,6 @@ use crate::sandbox::network::Network;
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time between checks whether the program still listens.
 const LISTEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The wait for a program whose queue of connections is full. After it, routers queue at the allocated port.
-const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The ports of the program.
 struct ProgramPorts {
@@ -122,10 +120,11 @@ impl ProgramPorts {
     async fn hand_over(self: Arc<Self>, mut client: UnixStream) -> io::Result<()> {
         let target = self.find(client.read_u16().await?).await?;
         let socket = self.netns.socket(target).await?;
-        local::hand_over(
-            &client,
-            &timeout(HANDOVER_TIMEOUT, socket.connect(target)).await??,
-        )
+        // If the program's queue is full, the client waits and gives up as it would for a direct connection.
+        tokio::select! {
+            connected = socket.connect(target) => local::hand_over(&client, &connected?),
+            closed = client.read_u8() => closed.map(drop),
+        }
     }
 
     async fn forward(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
