@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -52,10 +53,26 @@ impl Shared {
             return Ok(());
         };
         let added = async {
-            if assigned.is_confined {
+            let (firewall, is_confined) = (Arc::clone(&self.firewall), assigned.is_confined);
+            let has_ipv6 = host::blocking(move || {
+                firewall.masquerade(Family::V4)?;
+                Ok(is_confined && firewall.offer_ipv6())
+            });
+            let confined = Confined {
+                has_ipv6: has_ipv6.await?,
+                boundary_file: self.directories.boundary(),
+                offered_servers: assigned.offered_servers.clone(),
+                own_ports: [ports.all.as_slice(), &assigned.tcp_ports].concat(),
+            };
+            if is_confined {
                 self.wait_for_boundary().await?;
             }
-            self.plan_network(sandbox, assigned, process, ports)
+            let network = self.plan_network(sandbox, assigned, process, ports)?;
+            sandbox.network = Some(Network {
+                confined: is_confined.then_some(confined),
+                ..network
+            });
+            io::Result::Ok(())
         };
         added.await.map_err(|error| {
             let text = format!("could not set up its network: {error}");
@@ -80,14 +97,14 @@ impl Shared {
         Ok(())
     }
 
-    /// Blocks.
+    /// Describes a network without its confinement, and mounts its names in the sandbox.
     fn plan_network(
         &self,
         sandbox: &mut Sandbox,
         assigned: &AssignedNetwork,
         process: &ContainedProcess<'_>,
         ports: &OwnPorts,
-    ) -> io::Result<()> {
+    ) -> io::Result<Network> {
         let (instance, directory) = (process.instance, process.directory);
         let listener = |(address, peer): (Ipv4Addr, &Peer)| PeerListener {
             address,
@@ -119,17 +136,10 @@ impl Shared {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
-        self.firewall.masquerade(Family::V4)?;
-        let confined = assigned.is_confined.then(|| Confined {
-            boundary_file: self.directories.boundary(),
-            offered_servers: assigned.offered_servers.clone(),
-            own_ports: [ports.all.as_slice(), &assigned.tcp_ports].concat(),
-            has_ipv6: self.firewall.offer_ipv6(),
-        });
         let mut name_servers = name_servers();
         name_servers.retain(IpAddr::is_loopback);
-        sandbox.network = Some(Network {
-            confined,
+        Ok(Network {
+            confined: None,
             incoming: ports
                 .forwarded
                 .map(|(allocated, own)| (SocketAddr::new(listen, allocated), own)),
@@ -142,8 +152,7 @@ impl Shared {
             has_veth: rustix::process::geteuid().is_root(),
             heart: self.directories.root().to_owned(),
             directory: directory.root().to_owned(),
-        });
-        Ok(())
+        })
     }
 
     /// Waits until the types under `after` have a ready instance.
