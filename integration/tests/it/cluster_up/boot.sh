@@ -22,7 +22,8 @@ echo "127.0.0.1 localhost" >"$root/etc/hosts"
 # Each systemd needs a control group of its own, wherever this machine mounts their hierarchies.
 for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/{systemd,unified}; do
     [ -e "$hierarchy/cgroup.procs" ] || continue
-    [ ! -d "$hierarchy/$name" ] || find "$hierarchy/$name" -depth -type d -exec rmdir {} +
+    # After a power cut, killed processes stay in their group until the kernel has removed their namespaces.
+    until [ ! -d "$hierarchy/$name" ] || find "$hierarchy/$name" -depth -type d -exec rmdir {} +; do sleep 0.2; done
     mkdir "$hierarchy/$name"
     echo $$ >"$hierarchy/$name/cgroup.procs"
 done
