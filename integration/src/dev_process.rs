@@ -67,6 +67,12 @@ impl DevProcess {
         let mut process = Self::new(options)?;
         process.spawn()?;
         process.ready().await?;
+        if std::env::var_os("PM_TEST_ISOLATED").is_some() {
+            process
+                .pm(&["cluster", "isolate", "--yes"])
+                .await?
+                .success()?;
+        }
         Ok(process)
     }
 

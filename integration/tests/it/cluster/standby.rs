@@ -49,6 +49,16 @@ async fn add_standby(shop: &Shop) -> Result<String> {
     let url = shop
         .pm(&["run", "shop", "--", "printenv", "DATABASE_URL"])
         .await?;
+    // Programs of the machine do not know the name that the application uses.
+    let server = shop.cluster.instances("db.shop").await?.remove(0);
+    let address = shop
+        .cluster
+        .network
+        .address(shop.cluster.machine_of(server.node)?);
+    let url = url.replace(
+        "@db:5432",
+        &format!("@{address}:{}", server.port.unwrap_or_default()),
+    );
     let before = shop.pm(&["service", "show", "shop"]).await?;
 
     let sleep = [url.trim(), "-c", "SELECT pg_sleep(600)"];

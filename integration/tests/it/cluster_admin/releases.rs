@@ -252,6 +252,16 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
             2,
             "{status}"
         );
+        let mut site = TestApp::site("new", "isolated")?;
+        admin
+            .pm(&[
+                "deploy",
+                site.set("/instances/0/quantity", 3.into())?.argument()?,
+            ])
+            .await?
+            .success()?;
+        assert_eq!(admin.json(&["node", "show", "1"]).await?["instances"], 3);
+        admin.pm(&["delete", "new", "--yes"]).await?.success()?;
         admin
             .pm(&["cluster", "isolate", "--off"])
             .await?

@@ -52,7 +52,7 @@ install_and_up() {
     sed "s/@URL@//; s/@CHECKSUMS@/$(sha256sum pm-linux-*)/" "$packaging/install.sh" >install.sh
     PM_INSTALL_DIR=$PWD/bin sh install.sh
     pm up one 2>&1 | tee up
-    equal "$(grep -c '^  ok' up)" 6
+    equal "$(grep -c '^  ok' up)" 8
     fails grep -E "FAILED|warning|$net\.1\b" up
 }
 
@@ -149,6 +149,8 @@ follow_advice() {
 own_network_works() {
     inside="nsenter --net --target $(ssh one "grep -la 'static.--roo[t]' /proc/[0-9]*/cmdline | tail -1" | tr -dc 0-9)"
     ssh one "$inside ip link show eth0" | has 'mtu 1400'
+    # udev leaves an address alone that was not chosen at random.
+    equal "$(ssh one 'cat /sys/class/net/pm-veth*/address' | cut -c 1-8 | sort -u)" 02:70:6d
     # The machine must get a response when it asks for the instance's hardware address again.
     ssh one "$inside getent hosts ns.example.test && ip neighbor flush all && $inside getent hosts ns.example.test"
 }

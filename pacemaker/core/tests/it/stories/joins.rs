@@ -35,7 +35,7 @@ impl Cluster {
         };
         let outcome = cluster.apply(&Command::InitializeCluster(InitializeCluster {
             closes_ports: true,
-            isolates: false,
+            isolates: true,
             id: "test".to_owned(),
             hostname: "cluster.test".to_owned(),
             tokens: BTreeMap::new(),
@@ -310,4 +310,32 @@ fn second_refusal_of_a_certificate_is_an_alert() {
         cluster.send(json!({ "NoteCertificateFailure": failure }));
         assert_eq!(cluster.state.alerts(START).len(), alerts);
     }
+}
+
+#[test]
+fn cluster_whose_founder_cannot_isolate_asks_for_a_choice() {
+    use common::api::isolation::IsolationChange;
+    use pacemaker_core::command::{AdoptProtocol, ChangeIsolation};
+
+    let mut cluster = Cluster::new();
+    let protocol = common::protocol::ProtocolVersion::CURRENT;
+    cluster
+        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
+        .unwrap();
+    let switch = |is_on| {
+        Command::ChangeIsolation(ChangeIsolation {
+            change: IsolationChange::Switch { is_on },
+        })
+    };
+
+    let undecided = cluster.state.isolation_problems();
+    let refused = cluster.apply(&switch(true)).unwrap_err();
+    cluster.apply(&switch(false)).unwrap();
+
+    assert!(
+        undecided[0].contains("`pm cluster isolate`"),
+        "{undecided:?}"
+    );
+    assert!(refused.message.contains("a node needs"), "{refused:?}");
+    assert_eq!(cluster.state.isolation_problems(), Vec::<String>::new());
 }
