@@ -12,7 +12,7 @@ use std::{fs, thread};
 
 use common::size::ByteSize;
 use common::workspace::DEFAULT_WORKSPACE;
-use rustix::process::setpriority_process;
+use rustix::process::{Signal, setpriority_process};
 use rustix::thread::gettid;
 
 use super::execute::Executor;
@@ -90,7 +90,7 @@ fn check(groups: &Groups, directories: &Directories) -> Option<Duration> {
     // Until an ended run has freed its memory, another one would seem to be the largest.
     let is_ending = |run: &RunFiles| run.directory.join(EVICTED_MARKER).exists();
     if let Some(run) = files.iter().find(|run| is_ending(run)) {
-        kill(&run.group);
+        signal(&run.group, Signal::KILL);
     } else if let Some((index, bytes)) = choose(&runs, margin) {
         end(&files[index], &describe(&runs[index], bytes));
     }
@@ -169,15 +169,17 @@ fn describe(run: &RunMemory, bytes: u64) -> String {
 }
 
 fn end(run: &RunFiles, cause: &str) {
+    // The cause must be on disk before the run ends, and a busy disk would let it grow meanwhile.
+    signal(&run.group, Signal::STOP);
     tracing::warn!(cause, "ending a run");
     if let Err(error) = fs::write(run.directory.join(EVICTED_MARKER), cause) {
         tracing::warn!(%error, "could not record why a run is ended");
     }
-    kill(&run.group);
+    signal(&run.group, Signal::KILL);
 }
 
-fn kill(group: &Group) {
-    if let Err(error) = group.kill() {
+fn signal(group: &Group, signal: Signal) {
+    if let Err(error) = group.signal(signal) {
         tracing::debug!(%error, "could not end a run: it has probably ended already");
     }
 }

@@ -90,8 +90,8 @@ impl Group {
         number(&path.join("memory.swap.current")).unwrap_or_else(of_version_1)
     }
 
-    /// Kills the group's processes. New ones end with the main process, which is among them.
-    pub(crate) fn kill(&self) -> io::Result<()> {
+    /// Signals the group's processes. After SIGKILL, new ones end with the main process, which is among them.
+    pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let path = self.path("memory").ok_or(io::ErrorKind::NotFound)?;
         let members = fs::read_to_string(path.join("cgroup.procs"))?;
         for pid in members
@@ -99,7 +99,7 @@ impl Group {
             .filter_map(|line| Pid::from_raw(line.parse().ok()?))
         {
             // It may have ended meanwhile.
-            kill_process(pid, Signal::KILL).ok();
+            kill_process(pid, signal).ok();
         }
         Ok(())
     }

@@ -10,9 +10,10 @@ use super::{inputs, output, wait_for_output};
 
 /// Starts workers of 8 MB, each smaller than its neighbor's one process. `dd` holds its block while the pipe is full.
 ///
-/// A real machine does not shrink, so the agent may look at the test's limit only after two seconds.
+/// A real machine does not shrink, so the agent may look at the test's limit only after two seconds. The workers
+/// come slowly, because other tests starve this agent; `isolation::memory` runs alone, and starts them at full speed.
 const MANY_WORKERS: &str =
-    "sleep 2; while :; do dd if=/dev/zero bs=8M | sleep 1000 & sleep 0.02; done";
+    "sleep 2; while :; do dd if=/dev/zero bs=8M | sleep 1000 & sleep 0.2; done";
 const ONE_PROCESS: &str =
     "dd if=/dev/zero bs=24M | (head -c 1 > /dev/null; echo ready; sleep 1000)";
 
