@@ -5,7 +5,7 @@ use common::application::image::Capability;
 use common::isolation::Confinement;
 use common::protocol::Feature;
 
-use crate::records::applications::{Application, Version};
+use crate::records::applications::{Application, Version, VersionGoal};
 use crate::state::State;
 
 impl State {
@@ -84,7 +84,7 @@ impl State {
         nodes.chain(applications).collect()
     }
 
-    /// True if a release has instances that do not follow the setting. A warm release is about to stop anyway.
+    /// True if a release has instances that do not follow the setting. Warm and retired releases are about to stop.
     fn runs_otherwise(&self, application: &Application, version: &Version) -> bool {
         let wanted = if self.is_isolated() {
             Confinement::FULL.without(self.exemption(application.id))
@@ -95,7 +95,8 @@ impl State {
             .warm
             .as_ref()
             .is_some_and(|warm| warm.version == version.number);
-        !is_warm
+        version.goal == VersionGoal::Running
+            && !is_warm
             && self
                 .instances_of(version)
                 .any(|instance| instance.wants_process() && instance.confinement != wanted)
