@@ -10,7 +10,7 @@ pub(crate) const INTERFACE_PREFIX: &str = "pm-veth";
 /// The addresses of all veth pairs, a /16. They are reserved for benchmarks, so no real network has them.
 pub(crate) const SUBNET: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 0);
 
-/// The same for IPv6, a /64 of unique local addresses. With such a source, programs prefer IPv4 where a server has both.
+/// The same for IPv6, a /64 of unique local addresses. With such a source, programs prefer IPv4.
 pub(crate) const SUBNET_V6: Ipv6Addr = Ipv6Addr::new(0xfd70, 0x6173, 0x6d6b, 0, 0, 0, 0, 0);
 
 /// The most addresses of a machine that the cluster stores. A server with one for each site has some dozens.

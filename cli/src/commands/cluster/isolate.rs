@@ -1,4 +1,4 @@
-//! `pm cluster isolate`: turns the isolation of applications on or off, changes its exceptions, and follows the restarts.
+//! `pm cluster isolate`: turns isolation on or off, changes its exceptions, and follows the restarts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
