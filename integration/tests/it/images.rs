@@ -58,6 +58,8 @@ pub(crate) async fn cluster() -> Result<(DevProcess, Registry)> {
     PmOutput::with_input(&dev.config_home(), &add, "open-sesame\n")
         .await?
         .success()?;
+    // This matters only with isolation.
+    pm(&dev, &format!("cluster isolate open {}", registry.host)).await?;
     Ok((dev, registry))
 }
 

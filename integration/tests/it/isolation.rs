@@ -222,3 +222,27 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn build_names_the_command_that_opens_a_registry_on_the_node() -> Result<()> {
+    require(&NEEDS);
+    require(&[need::BUILDAH]);
+    let (dev, registry) = crate::images::cluster().await?;
+    pm(&dev, "cluster isolate").await?;
+    pm(&dev, &format!("cluster isolate close {}", registry.host)).await?;
+    let project = dev.directory().join("built");
+    std::fs::create_dir(&project)?;
+    let dockerfile = "FROM busybox:1\nRUN echo built > /index.html\nEXPOSE 80\nCMD httpd -f -h /\n";
+    std::fs::write(project.join("Dockerfile"), dockerfile)?;
+    let deployment = ["deploy", project.to_str().context("the path is UTF-8")?];
+
+    let refused = dev.pm(&deployment).await?.failure()?.stderr;
+
+    let remedy = format!("cluster isolate open {}", registry.host);
+    assert!(refused.contains(&format!("`pm {remedy}`")), "{refused}");
+    pm(&dev, &remedy).await?;
+    dev.pm(&deployment).await?.success()?;
+    assert_eq!(body(&dev, "built").await?, "built\n");
+    dev.mark_passed();
+    Ok(())
+}

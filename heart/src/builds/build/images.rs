@@ -1,6 +1,7 @@
 //! Adds images to a build's package: pulls those of registries, and builds Dockerfiles with `buildah` in the sandbox.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::{fs, io};
 
@@ -79,7 +80,8 @@ impl Shared {
                     },
                     cancelled,
                 )
-                .await?;
+                .await
+                .map_err(|failure| explain_closed_registry(failure, assigned))?;
             let target = collected.join(source.key());
             fs::rename(directory.temporary().join("image"), target).map_err(disk)?;
         }
@@ -163,6 +165,34 @@ impl Shared {
         ];
         Ok(scripts)
     }
+}
+
+/// Adds the remedy if `buildah` was refused by a registry in a confined network. The operators of a workspace choose
+/// its registries, so they are not opened automatically.
+fn explain_closed_registry(mut failure: Failure, assigned: &AssignedBuild) -> Failure {
+    let is_confined = assigned
+        .network
+        .as_ref()
+        .is_some_and(|network| network.is_confined);
+    let refused = failure.output_tail.lines().find_map(|line| {
+        let (_, rest) = line
+            .split_once("pinging container registry")?
+            .1
+            .split_once("dial tcp ")?;
+        rest.split_once(": connect: connection refused")?
+            .0
+            .parse::<SocketAddr>()
+            .ok()
+    });
+    if let Some(address) = refused
+        && is_confined
+    {
+        failure.message = format!(
+            "{}: if the registry is on a node, an administrator must open it with `pm cluster isolate open {address}`",
+            failure.message
+        );
+    }
+    failure
 }
 
 /// The name that images have for this node's processor.
