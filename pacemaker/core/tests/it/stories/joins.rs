@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::api::isolation::IsolationChange;
 use common::digest::Digest;
 use common::id::{Generation, NodeId};
 use common::node::Role;
@@ -9,8 +10,8 @@ use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    AdoptProtocol, ApplyContext, Command, CreateJoinToken, DescribeNode, InitializeCluster,
-    JoinNode, JoinTokenRecord, Outcome, Rejection, RejectionCode, RemoveNode,
+    AdoptProtocol, ApplyContext, ChangeIsolation, Command, CreateJoinToken, DescribeNode,
+    InitializeCluster, JoinNode, JoinTokenRecord, Outcome, Rejection, RejectionCode, RemoveNode,
 };
 use serde_json::json;
 
@@ -314,11 +315,8 @@ fn second_refusal_of_a_certificate_is_an_alert() {
 
 #[test]
 fn cluster_whose_founder_cannot_isolate_asks_for_a_choice() {
-    use common::api::isolation::IsolationChange;
-    use pacemaker_core::command::{AdoptProtocol, ChangeIsolation};
-
     let mut cluster = Cluster::new();
-    let protocol = common::protocol::ProtocolVersion::CURRENT;
+    let protocol = ProtocolVersion::CURRENT;
     cluster
         .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
         .unwrap();
