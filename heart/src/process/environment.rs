@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use common::assignment::{AssignedBuild, AssignedInstance, ServiceCredentials, Subject};
 use serde_json::Value;
 
-use super::shim::Secrets;
+use super::shim::{METADATA_VARIABLE, Secrets};
 use crate::machine::directories::WorkDirectory;
 
 /// The default `PATH`.
@@ -68,9 +68,6 @@ impl ProcessPaths {
         }
     }
 }
-
-/// The variable that names the application. Our own scripts have it too, so that `ps` can show the name.
-pub(crate) const METADATA_VARIABLE: &str = "PM_METADATA";
 
 /// The environment of a script of the platform, which gets none of the application's variables.
 pub(crate) fn for_own_script(subject: &Subject, path: &str) -> BTreeMap<String, String> {

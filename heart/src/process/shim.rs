@@ -69,7 +69,7 @@ pub use record::{Ending, ExitRecord, ProcessRecord, Started};
 pub use secrets::Secrets;
 pub use spawner::{SpawnError, Spawner};
 pub use specification::Specification;
-pub(crate) use specification::{RunOwner, StoredSpecification};
+pub(crate) use specification::{METADATA_VARIABLE, RunOwner, StoredSpecification};
 pub use start_request::LaunchRequest;
 pub use streams::Streams;
 pub(crate) use tree::EXIT_TIMEOUT;

@@ -9,21 +9,15 @@ mod view;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use common::application::image::Capability;
 use common::id::{ApplicationId, NodeId, VersionNumber};
 use common::isolation::{Boundary, Confinement};
-use common::node::{NodeDescription, Role};
+use common::node::Role;
 
-use crate::nodes::has_ability;
+use crate::nodes::cannot_isolate;
 use crate::records::applications::{Application, Version};
 use crate::records::nodes::NodeRecord;
 use crate::state::State;
 use crate::transition::Transition;
-
-/// True for a node with a heart that lacks what isolation needs.
-pub(crate) fn cannot_isolate(node: &NodeDescription) -> bool {
-    node.roles.contains(&Role::Heart) && !has_ability(node, Capability::Isolation)
-}
 
 impl State {
     pub(crate) fn is_isolated(&self) -> bool {

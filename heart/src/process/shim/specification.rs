@@ -19,7 +19,6 @@ use super::secrets::Secrets;
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use crate::machine::directories::Directories;
-use crate::process::environment::METADATA_VARIABLE;
 use crate::sandbox::{MemoryRank, Sandbox};
 
 /// The file's name in the run directory.
@@ -27,6 +26,9 @@ const FILE_NAME: &str = "specification.json";
 
 /// The variable that marks every process of a run. Its value is in the specification file.
 pub(crate) const RUN_VARIABLE: &str = "PM_RUN";
+
+/// The variable that names the application. Our own scripts have it too, so that `ps` can show the name.
+pub(crate) const METADATA_VARIABLE: &str = "PM_METADATA";
 
 /// Everything that a shim needs to run an instance once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

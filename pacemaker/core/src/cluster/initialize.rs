@@ -8,8 +8,8 @@ use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use crate::isolation::cannot_isolate;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::cannot_isolate;
 use crate::nodes::{JoinTokenRecord, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};

@@ -10,10 +10,10 @@ use common::node::Role;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::cannot_isolate;
 use crate::applications::checks::check_idle;
 use crate::applications::restart::Restart;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::nodes::cannot_isolate;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;

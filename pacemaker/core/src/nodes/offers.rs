@@ -161,6 +161,11 @@ pub(crate) fn has_ability(description: &NodeDescription, ability: Capability) ->
     has_version(description, runtime::IMAGE, ability.version())
 }
 
+/// True for a node with a heart that lacks what isolation needs.
+pub(crate) fn cannot_isolate(node: &NodeDescription) -> bool {
+    node.roles.contains(&Role::Heart) && !has_ability(node, Capability::Isolation)
+}
+
 /// The ability that a node needs for the sandboxes of a type, if they are not ordinary ones.
 fn ability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
     let ability = if spec.sandbox.has_apt {
