@@ -6,6 +6,9 @@ use anyhow::{Result, ensure};
 use reqwest::Url;
 use tokio::process::Command;
 
+/// The most attempts to load a page while the network keeps changing.
+const LOADS_MAX: u32 = 5;
+
 /// It starts without a window, and asks nobody but the page.
 const FLAGS: [&str; 9] = [
     "--headless",
@@ -47,11 +50,16 @@ pub(super) async fn opens(root: &str, url: Url, words: &str) -> Result<()> {
     }
     let profile = home.path().join("profile");
     browser.arg(format!("--user-data-dir={}", profile.display()));
-    let output = browser
+    browser
         .args(["--dump-dom", url.as_str()])
-        .kill_on_drop(true)
-        .output()
-        .await?;
+        .kill_on_drop(true);
+    let mut output = browser.output().await?;
+    // Chromium gives up if an interface of the machine changes, and other tests create them for own networks.
+    for _ in 1..LOADS_MAX {
+        if String::from_utf8_lossy(&output.stderr).contains("ERR_NETWORK_CHANGED") {
+            output = browser.output().await?;
+        }
+    }
     let page = String::from_utf8_lossy(&output.stdout);
     ensure!(page.contains(words), "{url} shows {page}; {output:?}");
     Ok(())
