@@ -171,7 +171,10 @@ fn describe(run: &RunMemory, bytes: u64) -> String {
 fn end(run: &RunFiles, cause: &str) {
     // The cause must be on disk before the run ends, and a busy disk would let it grow meanwhile.
     signal(&run.group, Signal::STOP);
-    tracing::warn!(cause, "ending a run");
+    tracing::warn!(
+        cause,
+        "memory is nearly exhausted: killing the processes of a run"
+    );
     if let Err(error) = fs::write(run.directory.join(EVICTED_MARKER), cause) {
         tracing::warn!(%error, "could not record why a run is ended");
     }

@@ -17,7 +17,7 @@ async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
     Ok(output.stdout + &output.stderr)
 }
 
-/// What the running instance of `shop` can do: reach a port of the machine, and make all system calls.
+/// Checks whether the instance of `shop` can reach a port of the machine, and make all system calls.
 async fn abilities(dev: &DevProcess, port: u16) -> Result<String> {
     let script = format!(
         "busybox wget -qO /dev/null http://127.0.0.1:{port}/ && printf 'network '; grep -q '^Seccomp_filters:.[2-9]' /proc/self/status || printf calls"

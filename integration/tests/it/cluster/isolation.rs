@@ -1,4 +1,4 @@
-//! What each kind of process reaches in an isolated cluster of three machines.
+//! Tests which addresses each kind of process can reach in an isolated cluster of three machines.
 
 mod surroundings;
 

@@ -53,7 +53,7 @@ pub struct Instance {
     /// True while a replacement starts on another node, for a better spread.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
-    /// The isolation that was in force when it was last told to run. Restarts after a crash keep it.
+    /// The isolation that applied when the cluster last started it. Restarts after a crash keep it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub confinement: Confinement,
 }

@@ -20,7 +20,7 @@ pub(super) const OTHER_PROGRAM: u16 = 7000;
 pub(super) const MAIL_RELAY: u16 = 2525;
 pub(super) const OFFERED_SERVER: u16 = 9200;
 
-/// The further addresses of a machine, which the cluster is never told.
+/// The additional addresses of a machine, which no setting names.
 pub(super) fn further_addresses(machine: u8) -> [String; 2] {
     [
         format!("10.77.0.{machine}"),
