@@ -35,6 +35,8 @@ use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 use crate::monitoring::metrics::RequestLabel;
 
+use self::deadline::Leader;
+
 pub(crate) use self::attempts::Attempts;
 pub(crate) use self::caller::{Caller, removed};
 pub(crate) use self::guesses::LoginThrottle;
@@ -103,13 +105,23 @@ impl Gate {
         self.route.starts_with(git::PREFIX)
     }
 
+    fn leader(&self) -> Leader {
+        if self.api.members.cut_off_leader().is_some() {
+            Leader::CutOff
+        } else if self.api.proposer.has_leader() {
+            Leader::Known
+        } else {
+            Leader::Unknown
+        }
+    }
+
     async fn run_handler(
         &self,
         caller: &Caller,
         handler: impl Future<Output = Response>,
     ) -> Response {
         match (self.waits, caller) {
-            (false, _) => deadline::limit(handler, || self.api.proposer.has_leader())
+            (false, _) => deadline::limit(handler, || self.leader())
                 .await
                 .unwrap_or_else(Failure::into_response),
             (true, Caller::Nobody | Caller::AnyNode) => handler.await,

@@ -12,10 +12,19 @@ use crate::http::error::{ApiResult, Failure};
 /// A request ends after this many seconds in a row without a leader. Elections and stalls are shorter.
 const LEADERLESS_SECONDS: u64 = 10;
 
-/// Waits for a handler. A busy machine gets a long time, but a cluster without a leader does not.
+/// The connection between this pacemaker and the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Leader {
+    Known,
+    Unknown,
+    /// The leader cannot reach this pacemaker, which therefore never sees the outcome of a change.
+    CutOff,
+}
+
+/// Waits for a handler. A busy machine gets a long time, but a pacemaker without a leader does not.
 pub(super) async fn limit<T>(
     handler: impl Future<Output = T>,
-    has_leader: impl Fn() -> bool,
+    leader: impl Fn() -> Leader,
 ) -> ApiResult<T> {
     let mut handler = pin!(handler);
     let mut leaderless = 0;
@@ -23,10 +32,14 @@ pub(super) async fn limit<T>(
         if let Ok(response) = timeout(Duration::from_secs(1), &mut handler).await {
             return Ok(response);
         }
-        leaderless = if has_leader() { 0 } else { leaderless + 1 };
+        leaderless = match leader() {
+            Leader::Known => 0,
+            Leader::Unknown => leaderless + 1,
+            Leader::CutOff => LEADERLESS_SECONDS,
+        };
         if leaderless == LEADERLESS_SECONDS {
             return Err(timed_out(
-                "This pacemaker cannot reach a leader: see `pm cluster status`.",
+                "This pacemaker has no connection with a leader: see `pm cluster status`.",
             ));
         }
     }
@@ -51,10 +64,10 @@ mod tests {
     use super::*;
 
     /// Whether a handler that needs so many seconds gets to answer, and after how many seconds the request ends.
-    async fn outcome(seconds: u64, has_leader: fn(u64) -> bool) -> (bool, u64) {
+    async fn outcome(seconds: u64, leader: fn(u64) -> Leader) -> (bool, u64) {
         let started = Instant::now();
         let handler = sleep_until(started + Duration::from_secs(seconds));
-        let is_answered = limit(handler, || has_leader(started.elapsed().as_secs()))
+        let is_answered = limit(handler, || leader(started.elapsed().as_secs()))
             .await
             .is_ok();
         (is_answered, started.elapsed().as_secs())
@@ -62,9 +75,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_request_is_answered_while_the_cluster_has_a_leader() {
-        assert_eq!(outcome(25, |_| true).await, (true, 25));
-        assert_eq!(outcome(90, |_| true).await, (false, ANSWER_SECONDS));
-        assert_eq!(outcome(25, |second| second % 10 != 0).await, (true, 25));
-        assert_eq!(outcome(25, |_| false).await, (false, LEADERLESS_SECONDS));
+        use Leader::{Known, Unknown};
+        let with_elections = |second| if second % 10 == 0 { Unknown } else { Known };
+
+        assert_eq!(outcome(25, |_| Known).await, (true, 25));
+        assert_eq!(outcome(90, |_| Known).await, (false, ANSWER_SECONDS));
+        assert_eq!(outcome(25, with_elections).await, (true, 25));
+        assert_eq!(outcome(25, |_| Unknown).await, (false, LEADERLESS_SECONDS));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_ends_when_the_leader_loses_this_pacemaker() {
+        use Leader::{CutOff, Known};
+        let after_a_move = |second| if second < 3 { Known } else { CutOff };
+
+        assert_eq!(outcome(25, after_a_move).await, (false, 3));
     }
 }
