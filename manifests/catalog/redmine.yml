@@ -36,7 +36,8 @@ application:
               echo 'production: {adapter: postgresql}' > config/database.yml   # Rails adds DATABASE_URL
               echo '<%= ENV.fetch("EXTRA_CONFIG", "default: {}") %>' > config/configuration.yml
               printf 'gem "pg"\ngem "puma"\n' > Gemfile.local
-              /usr/bin/ruby /usr/bin/bundle install --local --quiet
+              # `bundle install` would create /var/lib/gems, which a server without Ruby lacks.
+              /usr/bin/ruby /usr/bin/bundle lock --local
             - |
               # Links in emails use these settings.
               cat >> config.ru <<'END'
