@@ -11,6 +11,19 @@ from xml.etree import ElementTree
 SKIP = re.compile(r"^SKIPPED: needs (.+)$", re.MULTILINE)
 # The line that `before-deadline` prints.
 LEFT_OUT = "LEFT OUT: "
+# An error or a panic, without its backtrace.
+REASON = re.compile(r"^(?:Error: |thread .* panicked)(?s:.*?)(?=^[Ss]tack backtrace:|\Z)", re.MULTILINE)
+# The logs of CI are often cut, so the summary repeats the start and the end of each error: its context and its cause.
+REASON_LINES = 12
+
+
+def reason(errors: str) -> list[str]:
+    """The lines that say why a test has failed."""
+    found = REASON.search(errors)
+    lines = [line for line in (found[0] if found else "").splitlines() if line.strip()]
+    if len(lines) <= 2 * REASON_LINES:
+        return lines
+    return [*lines[:REASON_LINES], "...", *lines[-REASON_LINES:]]
 
 
 @dataclass
@@ -33,7 +46,7 @@ class Results:
             results.names.add(case.attrib["name"])
             name = f"{case.get('classname')} {case.get('name')}"
             if case.findall("failure") or case.findall("error"):
-                results.failed.append(name)
+                results.failed.append("\n      ".join([name, *reason(errors)]))
             elif skip := SKIP.search(errors):
                 results.skipped[skip[1]] += 1
             else:

@@ -60,11 +60,11 @@ fn every_test_that_the_tiers_name_exists() {
 }
 
 #[test]
-fn the_summary_counts_skips_and_lists_retries() {
+fn the_summary_counts_skips_and_explains_retries_and_failures() {
     let report = tempfile::NamedTempFile::new().unwrap();
     let cases = r#"<testsuites><testsuite>
         <testcase classname="c" name="good"/>
-        <testcase classname="c" name="bad"><failure/></testcase>
+        <testcase classname="c" name="bad"><failure/><system-err>a log&#10;Error: no tea&#10;Stack backtrace:&#10;0: main</system-err></testcase>
         <testcase classname="c" name="lucky"><flakyFailure message="timed out"/></testcase>
         <testcase classname="c" name="idle"><system-err>SKIPPED: needs tea: boil water</system-err></testcase>
         <testcase classname="c" name="late"><system-err>LEFT OUT: no time</system-err></testcase>
@@ -78,6 +78,10 @@ fn the_summary_counts_skips_and_lists_retries() {
     );
 
     assert!(summary.contains("1  tea: boil water"), "{summary}");
+    assert!(
+        summary.contains("c bad\n      Error: no tea\n\n"),
+        "{summary}"
+    );
     assert!(summary.contains("c lucky: timed out"), "{summary}");
     assert!(
         summary.ends_with("2 passed, 1 failed, 1 skipped\n"),
