@@ -1,7 +1,6 @@
 //! The routes at which the leader requests a page from an instance, and has a hung one killed.
 
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
 use common::api::conditions::{KILL_HUNG, PageRequest, PageResponse, REQUEST_PAGE};
@@ -20,13 +19,22 @@ async fn get_page(
     State(executor): State<Executor>,
     Path(instance): Path<InstanceId>,
     Json(request): Json<PageRequest>,
-) -> Result<Json<PageResponse>, StatusCode> {
+) -> Json<PageResponse> {
     let server = executor.servers.lock().get(&instance).cloned();
-    let mut response = server.ok_or(StatusCode::CONFLICT)?.get(&request).await;
+    let mut response = match server {
+        Some(server) => server.get(&request).await,
+        // Not an error of this route, because the leader lets a release pass if it cannot ask the heart.
+        None => PageResponse {
+            status: None,
+            has_timed_out: false,
+            description: "no response (its process is not running)".to_owned(),
+            output_tail: String::new(),
+        },
+    };
     if !response.works() {
         response.output_tail = executor.final_output(instance).await;
     }
-    Ok(Json(response))
+    Json(response)
 }
 
 async fn kill(
@@ -43,4 +51,27 @@ async fn kill(
         Some(run) => executor.kill_hung(instance, run, reason).await,
         None => false,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::time::Span;
+
+    use super::*;
+    use crate::samples;
+
+    #[tokio::test]
+    async fn page_of_a_process_that_has_ended_does_not_work() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (executor, _events) = samples::executor(temp_dir.path());
+        let request = PageRequest {
+            host: "shop.test".to_owned(),
+            path: "/".to_owned(),
+            timeout: Span::seconds(5),
+        };
+
+        let Json(response) = get_page(State(executor), Path(InstanceId(1)), Json(request)).await;
+
+        assert!(response.is_error() && !response.has_timed_out);
+    }
 }

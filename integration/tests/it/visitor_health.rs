@@ -13,10 +13,11 @@ use self::cases::{Case, Setup, bad, first_release, good, run_all};
 use self::traffic::Visitors;
 use crate::support::{body, deploy, pm_line};
 
-const BAD: [Case; 12] = [
+const BAD: [Case; 13] = [
     bad("all-500", "errors", Setup::Plain, Refused),
     bad("wrong-host", "wrong-host", Setup::Plain, Refused),
     bad("dead-workers", "crashing-workers", Setup::Plain, Refused),
+    bad("failed-boot", "listens-briefly", Setup::Plain, Refused),
     bad("hang", "hang", Setup::Plain, Refused),
     bad("never-listens", "never-listens", Setup::Plain, Refused),
     bad("kept-500", "errors", Setup::KeptFiles, Refused),
@@ -64,13 +65,14 @@ async fn visitors_get_their_pages_without_a_health_check() -> Result<()> {
     let dev = DevProcess::start().await?;
     let names = [
         "all-500",
+        "failed-boot",
         "kept-500",
         "one-in-five",
         "scanner",
         "outage-after",
         "always-404",
     ];
-    let mut cases = [BAD, GOOD].concat();
+    let mut cases = [BAD.as_slice(), &GOOD].concat();
     cases.retain(|case| names.contains(&case.name));
 
     let results = tokio::join!(

@@ -54,4 +54,9 @@ if MODE == "never-listens":
     signal.pause()
 # Held requests arrive all at once.
 ThreadingHTTPServer.request_queue_size = 512
-ThreadingHTTPServer(("", int(os.environ["PORT"])), Page).serve_forever()
+server = ThreadingHTTPServer(("", int(os.environ["PORT"])), Page)
+if MODE == "listens-briefly":
+    # Like gunicorn, if its workers cannot import the application.
+    time.sleep(0.2)
+    raise SystemExit("the workers have failed to boot")
+server.serve_forever()

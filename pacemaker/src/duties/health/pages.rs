@@ -87,7 +87,7 @@ impl PageChecks {
         let (mut ticker, mut last) = (host::ticker(RETRY_INTERVAL), None);
         loop {
             ticker.tick().await;
-            // A process that the request has crashed cannot be asked again.
+            // Older hearts refuse to ask a process again that the request has crashed.
             let response: PageResponse = self.0.get(new, "/").await.or(last)?;
             let limit = grace_period(&response, pair.warm_up)?;
             if let Some(old) = &pair.old {
