@@ -45,7 +45,6 @@ pub(super) async fn flush_fails(world: &World) {
 /// Damages fewer than half of the machines. A damaged one must stay out, or do no harm.
 pub(super) async fn bit_flip(world: &World) {
     let leader = world.some_leader().await;
-    let ids = world.ids();
     let victim = world.random.pick(&[leader, world.others(&[leader])[0]]);
     let machine = world.machine(victim);
     let mode = [Stop::Process, Stop::Power, Stop::PowerTorn];
@@ -56,12 +55,17 @@ pub(super) async fn bit_flip(world: &World) {
         machine.snapshots.damage(world.random.number());
     }
     world.advance(0..2_000).await;
-    if !machine.start().await {
+    // If the damage was harmless, the victim starts, and may be elected again.
+    let writers = if machine.start().await {
+        world.ids()
+    } else {
         world.exclude(victim);
-    }
+        world.others(&[victim])
+    };
     world.advance(500..2_000).await;
-    let others: Vec<u64> = ids.into_iter().filter(|&id| id != victim).collect();
-    world.majority_writes(&others, Duration::from_secs(5)).await;
+    world
+        .majority_writes(&writers, Duration::from_secs(5))
+        .await;
 }
 
 pub(super) async fn slow_disk(world: &World) {
