@@ -3,7 +3,7 @@ set -eu
 umask 022
 if [ "$0" = dnf ]; then
     # RHEL 9 has its newer versions in modules. Other systems have none.
-    for module in postgresql:16 nodejs:22; do
+    for module in postgresql:16 nodejs:22 php:8.3 ruby:3.3; do
         case " $* " in *" ${module%:*}"*) dnf --assumeyes --quiet module enable $module 2>/dev/null || true ;; esac
     done
     # Its packages start nothing. Their names differ between versions, so those that it lacks are skipped.

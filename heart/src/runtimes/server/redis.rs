@@ -19,6 +19,8 @@ pub(super) const REDIS: ServerKind = ServerKind {
     programs: Language {
         program: "redis-server",
         fork: Some("valkey-server"),
+        // Older ones reject the file of accounts, and the notation of optional addresses.
+        oldest: &[6, 2],
         ..Language::DEFAULT
     },
     run: |settings| super::execute(command(&settings)?),
