@@ -22,6 +22,7 @@ use crate::recipe::RecipeVersion;
 use crate::rules::{RulesSpec, is_default};
 use crate::secret::Hidden;
 use crate::time::Span;
+use crate::toolchain::ToolSpec;
 
 pub use cron::{CronKey, CronMethod, CronSpec, MissedPolicy, Overlap};
 
@@ -141,6 +142,9 @@ pub struct RuntimeSpec {
     pub version: String,
     /// What to run.
     pub program: Program,
+    /// The tools that come from toolchains, instead of from the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tools: Vec<ToolSpec>,
 }
 
 /// What a runtime runs, as its parameters say.
@@ -490,6 +494,9 @@ pub struct ServiceSpec {
     /// Extensions of PostgreSQL that the platform creates in the database.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
+    /// The major version of PostgreSQL for a new managed server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
     /// True if its managed server or its directory has a standby.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,

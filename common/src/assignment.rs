@@ -11,7 +11,6 @@ use crate::application::keep::{AssignedKeep, UnkeptFiles};
 use crate::application::{
     HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec,
 };
-use crate::digest::Digest;
 use crate::id::{
     ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId,
     NodeId, ServiceName, VersionId, VersionNumber, WorkspaceStub,
@@ -26,6 +25,9 @@ use crate::public_url::RouterPorts;
 use crate::secret::{Hidden, Secret};
 use crate::shared_directory::SharedDirectory;
 use crate::time::{Span, Timestamp};
+use crate::toolchain::{OpenTools, ToolSpec};
+
+pub use crate::digest::PackageReference;
 
 /// The time to stop an exclusive instance of a disconnected node after its lease has expired, whatever its manifest
 /// says. Hearts and shims keep to this limit, and pacemakers wait for it.
@@ -269,32 +271,6 @@ pub const IMAGES_MAX_BYTES: u64 = 16 << 30;
 /// The largest package in bytes: the images, and room for a source and what its commands add.
 pub const PACKAGE_MAX_BYTES: u64 = IMAGES_MAX_BYTES + (4 << 30);
 
-/// A package that the cluster stores.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct PackageReference {
-    /// The digest, which names the package and verifies its bytes.
-    pub digest: Digest,
-    /// The length of the compressed package in bytes.
-    pub size: u64,
-}
-
-impl PackageReference {
-    /// The package of an instance that needs no files. Nothing is stored or fetched for it.
-    #[must_use]
-    pub fn empty() -> Self {
-        Self {
-            digest: Digest::of(&[]),
-            size: 0,
-        }
-    }
-
-    /// True for [`empty`](Self::empty).
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.size == 0
-    }
-}
-
 /// A build: fetches a source, runs the prepare commands in it, and uploads the result as a package.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AssignedBuild {
@@ -323,6 +299,9 @@ pub struct AssignedBuild {
     /// The images to pull or build.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<ImageSpec>,
+    /// The tools to choose versions for.
+    #[serde(default, skip_serializing_if = "OpenTools::is_empty")]
+    pub tools: OpenTools,
     /// The Debian packages to install before the scripts run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apt: Vec<String>,
@@ -408,6 +387,9 @@ pub struct HeartReport {
     /// The programs that its managed servers need, but that are no longer installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_programs: Vec<MissingProgram>,
+    /// The newer patch releases of its instances' toolchains.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub newer_tools: Vec<NewerTool>,
     /// The instances whose queue of connections was full in the last seconds.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub overloaded: BTreeSet<InstanceId>,
@@ -421,6 +403,19 @@ pub struct HeartReport {
         skip_serializing_if = "ProtocolVersion::is_first"
     )]
     pub protocol: ProtocolVersion,
+}
+
+/// A newer patch release of a toolchain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewerTool {
+    /// The name of the tool.
+    pub name: String,
+    /// The request that allows both versions.
+    pub wanted: String,
+    /// The version in use.
+    pub version: String,
+    /// The newer version.
+    pub newer: String,
 }
 
 /// The program of a managed server, if it is missing on the server's node.
@@ -520,6 +515,9 @@ pub struct BuildReport {
     pub is_release: bool,
     /// How far the build has got.
     pub state: BuildState,
+    /// The tools that it has chosen so far. For one without a toolchain, it uses the node's program.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tools: Vec<ToolSpec>,
 }
 
 /// How far a build has got.

@@ -180,6 +180,7 @@ mod tests {
                 .collect(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         }
     }
 

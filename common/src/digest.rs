@@ -92,3 +92,29 @@ impl fmt::Display for Digest {
         f.write_str(&self.0)
     }
 }
+
+/// A package that the cluster stores.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PackageReference {
+    /// The digest, which names the package and verifies its bytes.
+    pub digest: Digest,
+    /// The length of the compressed package in bytes.
+    pub size: u64,
+}
+
+impl PackageReference {
+    /// The package of an instance that needs no files. Nothing is stored or fetched for it.
+    #[must_use]
+    pub fn empty() -> Self {
+        Self {
+            digest: Digest::of(&[]),
+            size: 0,
+        }
+    }
+
+    /// True for [`empty`](Self::empty).
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.size == 0
+    }
+}

@@ -1,10 +1,11 @@
-//! Versions of languages that no node has. The build fetches them into the package, so every node runs the same one,
-//! and a restart or a rollback needs no download.
+//! Versions of languages that no node has, where there are no [toolchains](crate::toolchain): on nodes without
+//! sandboxes, during an upgrade, and for applications that have always been built this way. The build fetches them into
+//! the package.
 //!
 //! ```text
 //! version: 22 ──the pacemaker──► version: fetched, and `fetch_language node 22` before the build
 //! ```
-//! `heart/src/runtime/fetch.sh` has that command.
+//! `heart/src/runtimes/fetch.sh` has that command.
 
 use crate::application::{PrepareSpec, Program, RuntimeSpec, ShellScript, VersionSpec};
 use crate::manifest::runtime::{GO, NODE, PYTHON};
@@ -72,9 +73,7 @@ impl VersionSpec {
     /// The languages that its build fetches.
     pub fn fetched_languages(&self) -> impl Iterator<Item = &'static FetchableLanguage> {
         LANGUAGES.iter().filter(|language| {
-            let runtimes = self.instance_types.iter().map(|one| &one.runtime);
-            let mut all = runtimes.chain(self.prepare.iter().flat_map(|prepare| &prepare.runtime));
-            all.any(|runtime| {
+            self.runtimes().any(|runtime| {
                 runtime.plugin.as_str() == language.plugin && runtime.version == FETCHED
             })
         })

@@ -246,6 +246,9 @@ pub struct SuggestedService {
     /// Variables made from its credentials, as in a manifest.
     #[serde(default)]
     pub env: BTreeMap<VariableName, String>,
+    /// The major version of PostgreSQL for a managed server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
 }
 
 /// A request to build the current version again.
@@ -255,6 +258,10 @@ pub struct RebuildRequest {
     /// If true, look for newer images with the same tags. If there are none, the response is the error `unchanged`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
+    /// If true, all tools get the newest patch release of their series, or a current series if theirs has ended. Tools
+    /// of the nodes are replaced by toolchains.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub update_tools: bool,
     /// If true, the data is backed up first, and restored if the release fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
@@ -359,6 +366,9 @@ pub struct ApplicationView {
     /// Its state, as visitors experience it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<super::conditions::ConditionView>,
+    /// True if it, or the original of a preview, is built with the programs of the nodes instead of toolchains.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_installed_tools: bool,
 }
 
 /// A service of an application.
@@ -481,6 +491,9 @@ pub struct VersionView {
     /// True if the version has never been current: it failed, was aborted, or was deployed without being promoted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_untried: bool,
+    /// The languages and package managers that it is built and run with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tools: Vec<crate::toolchain::ToolView>,
     /// The instance types.
     pub instance_types: Vec<InstanceTypeView>,
 }
@@ -635,6 +648,7 @@ impl From<&crate::application::ServiceSpec> for SuggestedService {
             name: spec.name.clone(),
             plugin: spec.plugin.clone(),
             env: env.collect(),
+            version: spec.version,
         }
     }
 }

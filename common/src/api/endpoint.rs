@@ -386,6 +386,7 @@ names_one!(
     UserName,
     PluginName,
     RunId,
+    String,
     TokenId,
     WorkspaceStub,
 );

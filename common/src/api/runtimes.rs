@@ -26,6 +26,27 @@ pub struct RuntimeView {
     pub nodes: u64,
 }
 
+/// List the versions of a tool. The pacemaker asks a node that builds, at [`VERSIONS_HERE`].
+pub const VERSIONS: Endpoint<String, NoQuery, (), Json<ToolVersions>> = Endpoint::get(
+    "/v1/tools/{tool}/versions",
+    "list the versions of the tool",
+    "List the versions of a tool that a build can fetch; repeat the request until it has finished",
+)
+.anywhere()
+.waits();
+
+/// The path at which a node lists the versions of a tool, whose name follows it.
+pub const VERSIONS_HERE: &str = "/v1/node/tools";
+
+/// The versions of a tool that its origin offers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ToolVersions {
+    /// False while the node is waiting for the origin.
+    pub is_finished: bool,
+    /// Empty if the node could not list them.
+    pub versions: Vec<String>,
+}
+
 /// Install software on a node. The pacemaker passes the request on to [`INSTALL_HERE`].
 pub const INSTALL: Endpoint<NodeId, NoQuery, Json<InstallRequest>, Json<Installation>> =
     Endpoint::post(

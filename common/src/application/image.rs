@@ -54,6 +54,10 @@ pub enum Capability {
     Compose,
     /// Confining the networks and the system calls of applications.
     Isolation,
+    /// Fetching and mounting toolchains.
+    Toolchains,
+    /// Preferring the machine's own tools while they are supported, as `pm dev` does.
+    OwnTools,
 }
 
 impl Capability {
@@ -67,6 +71,8 @@ impl Capability {
             Self::Apt => "apt",
             Self::Compose => "compose",
             Self::Isolation => "isolation",
+            Self::Toolchains => "toolchains",
+            Self::OwnTools => "own-tools",
         }
     }
 
@@ -81,6 +87,9 @@ impl Capability {
             Self::Buildah => "buildah (`pm runtime add buildah`) and an agent that runs as root",
             Self::Isolation => {
                 "a current `pm` whose agent runs as root and has sandboxes, and iproute2 and nftables (`pm runtime add network`)"
+            }
+            Self::Toolchains | Self::OwnTools => {
+                "a current `pm` that has sandboxes, Python 3.10 or later (`pm runtime add python`), and no `toolchains: off` in its configuration"
             }
             Self::Apt => "apt-get and an agent that runs as root",
         }

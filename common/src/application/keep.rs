@@ -313,6 +313,7 @@ fn service(name: &'static str) -> ServiceSpec {
         env: BTreeMap::new(),
         extensions: Vec::new(),
         standby: false,
+        version: None,
     }
 }
 

@@ -126,6 +126,11 @@ static APPLICATION: Table = Table {
             Shape::Boolean,
         ),
         Key::optional(
+            "tools",
+            "Languages and package managers that the cluster fetches, each with a version or a range, such as node: 22.",
+            Shape::Pairs(&plugins::TOOLS),
+        ),
+        Key::optional(
             "apt",
             "Debian packages to install for this application alone.",
             Shape::List(&image::APT),

@@ -92,6 +92,12 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         );
     }
     spec.instance_types.extend(file_servers);
+    if let Some(tools) = application
+        .get("tools")
+        .filter(|tools| !tools.entries().is_empty())
+    {
+        spec.set_tools(&runtime::tools(tools)?);
+    }
     Ok(spec)
 }
 
@@ -344,6 +350,10 @@ fn service(node: &Node) -> Read<ServiceSpec> {
         ),
         env: variables(node)?,
         extensions: items(node, "extensions").map(text).collect::<Read<_>>()?,
+        version: node
+            .get("version")
+            .map(|_| integer(node, "version", 0))
+            .transpose()?,
         standby: boolean(node, "standby")?,
     })
 }

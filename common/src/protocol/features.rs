@@ -166,6 +166,7 @@ features! {
         JobStories: "the plans and comparisons of jobs",
         Deployments: "deployments with settings, which are stored together",
         Isolation: "the isolation of applications",
+        Toolchains: "toolchains, and versions of managed servers",
     ],
 }
 

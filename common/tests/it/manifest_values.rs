@@ -276,6 +276,7 @@ fn unknown_runtimes_are_kept_as_unsupported() {
             plugin: PluginName::parse("paasmaker.runtime.tcl").unwrap(),
             version: "8.6".to_owned(),
             program: Program::Unsupported,
+            tools: Vec::new(),
         }
     );
 }

@@ -429,6 +429,7 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
                 program: Program::Command {
                     launch_command: "serve %(port)d".to_owned(),
                 },
+                tools: Vec::new(),
             },
             startup: Vec::new(),
             placement: PlacementSpec {

@@ -45,6 +45,9 @@ impl Action {
         if let Self::Retreat { .. } = self {
             return Some(Feature::AutomaticRollbacks);
         }
+        if let Self::PinTools { .. } = self {
+            return Some(Feature::Toolchains);
+        }
         let Self::Observe { seen, .. } = self else {
             return None;
         };
@@ -80,6 +83,7 @@ impl Transition<'_> {
                 node,
                 instead_of,
             } => self.assign_build(*job, *node, *instead_of),
+            Action::PinTools { job, node, tools } => self.pin_tools(*job, *node, tools),
             Action::FinishBuild { job, node, package } => self.finish_build(*job, *node, package),
             Action::FailBuild { job, node, failure } => self.fail_build(*job, *node, failure),
             Action::Place {

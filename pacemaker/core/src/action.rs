@@ -12,6 +12,7 @@ use common::instance::{Failure, InstanceGoal};
 use common::job::StepName;
 use common::node::Role;
 use common::time::Timestamp;
+use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
 
 use crate::records::instances::ObservedState;
@@ -68,6 +69,15 @@ pub enum Action {
         node: NodeId,
         /// Fence: the previous builder, which is lost.
         instead_of: Option<NodeId>,
+    },
+    /// Records the toolchains that a builder has chosen, which are in the store.
+    PinTools {
+        /// The job, which must be at the step `Prepare`.
+        job: JobId,
+        /// Fence: the builder.
+        node: NodeId,
+        /// The choices. For one without a toolchain, the release uses the nodes' program.
+        tools: Vec<ToolSpec>,
     },
     /// Records that a builder has built the package and that it is in the store.
     FinishBuild {

@@ -1,7 +1,7 @@
 //! A deployment, as one pure function from a request and one view of the state to the commands that store it.
 //!
 //! ```text
-//! request ─► settings ─► images ─► services ─► kept paths ─► Deployment ─► records and a job
+//! request ─► settings ─► images ─► services ─► tools ─► kept paths ─► Deployment ─► records and a job
 //! ```
 //! To read how it works, read [`State::derive_deployment`], whose steps have a file each, and then `command`. The
 //! caller does the IO: it seals secrets, has the reports of the nodes, and looks up the images that the function asks
@@ -13,6 +13,7 @@ mod images;
 mod kept_paths;
 mod services;
 mod settings;
+mod tools;
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ use common::id::{ApplicationId, ApplicationName, JobId, WorkspaceStub};
 use common::manifest::{CheckedManifest, Notice};
 use common::secret::Secret;
 use common::settings::VariableName;
+use common::time::Timestamp;
 
 use self::draft::Draft;
 pub use self::images::{ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images};
@@ -62,6 +64,8 @@ pub struct DeploymentOptions {
     pub promote: bool,
     /// True to build without the cache.
     pub clean: bool,
+    /// The present time, if the tools are to be updated. It decides which series have ended.
+    pub update_tools: Option<Timestamp>,
     /// True for a safe update.
     pub backup: bool,
     /// The databases that the project's files name.
@@ -177,6 +181,7 @@ impl State {
         draft.pin_images()?;
         let paths = draft.share_media();
         draft.add_services();
+        draft.choose_tools()?;
         draft.fit_to_cluster();
         draft.keep_paths(&paths)?;
         Ok(draft.finish()?)

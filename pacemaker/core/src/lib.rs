@@ -48,6 +48,7 @@ pub mod releases;
 pub mod services;
 pub mod state;
 mod text;
+mod toolchains;
 mod transition;
 pub mod users;
 

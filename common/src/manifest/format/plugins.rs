@@ -1,13 +1,14 @@
 //! The plugins that a manifest may name, and their parameters.
 
 use super::super::extensions::EXTENSIONS;
-use super::super::rule;
+use super::super::rule::{self, Rule, require};
 use super::super::runtime::RUNTIMES;
 use super::super::shape::{
-    Key, KnownPlugin, List, Parameters, Plugin, Shape, Table, UnknownPlugins,
+    Key, KnownPlugin, List, Pairs, Parameters, Plugin, Shape, Table, UnknownPlugins,
 };
 use super::COMMANDS;
-use crate::manifest::service::SERVICES;
+use crate::manifest::service::{POSTGRES_VERSIONS, SERVICES};
+use crate::toolchain::{Tool, range};
 
 /// The plugin that spreads instances over nodes.
 pub(in super::super) const PLACEMENT_DEFAULT: &str = "paasmaker.placement.default";
@@ -34,6 +35,19 @@ const VERSION: Key = Key::required(
     "The version, read as text: 5.4 is \"5.4\".",
     Shape::Text(&rule::VERSION),
 );
+
+/// `application.tools`.
+pub(super) static TOOLS: Pairs = Pairs {
+    name: |name| {
+        let known = "is not one of python, node, ruby, php, go, java, maven, gradle, rust, elixir, dotnet, deno, hugo, postgres, postgis, npm, pnpm, yarn, bun";
+        Tool::find(name).map(drop).ok_or(known)
+    },
+    value: &Rule {
+        expected: "a version such as 22 or 3.13.1, a range such as >=3.11, or latest",
+        check: |text| require(range::is_valid(text)),
+        pattern: None,
+    },
+};
 
 /// `instances[].runtime`.
 pub(in super::super) static RUNTIME: Plugin = Plugin {
@@ -126,6 +140,14 @@ static SERVICE_TABLE: Table = Table {
             "extensions",
             "Extensions of PostgreSQL that the cluster creates in the database.",
             Shape::List(&EXTENSION_NAMES),
+        ),
+        Key::optional(
+            "version",
+            "The major version of PostgreSQL for a new managed server; the current one by default.",
+            Shape::Whole {
+                min: *POSTGRES_VERSIONS.start() as u64,
+                max: *POSTGRES_VERSIONS.end() as u64,
+            },
         ),
         Key::optional(
             "standby",

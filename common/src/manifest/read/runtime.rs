@@ -2,10 +2,11 @@
 
 use crate::application::{Program, RuntimeSpec};
 use crate::id::{InstanceTypeName, PluginName};
+use crate::toolchain::{Tool, ToolSpec};
 
 use super::super::runtime::{self, DOCUMENT_ROOT, LAUNCH_COMMAND, has_parameter};
 use super::super::tree::Node;
-use super::{Read, name, require, text};
+use super::{Read, name, require, text, texts};
 
 /// Reads the runtime of an instance type.
 pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec> {
@@ -40,7 +41,19 @@ fn runtime(node: &Node, program: Program) -> Read<RuntimeSpec> {
             PluginName::parse(runtime::current_name(text))
         })?,
         program,
+        tools: Vec::new(),
     })
+}
+
+/// Reads `application.tools`, in the order in which they are fetched.
+pub(super) fn tools(node: &Node) -> Read<Vec<ToolSpec>> {
+    let all = texts(node)?;
+    let mut tools: Vec<ToolSpec> = all
+        .iter()
+        .map(|(name, wanted)| ToolSpec::new(name, wanted))
+        .collect();
+    tools.sort_by_key(|spec| Tool::rank(&spec.name));
+    Ok(tools)
 }
 
 /// Reads a runtime that only provides its environment; `None` if no plugin is named.

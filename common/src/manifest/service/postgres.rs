@@ -6,6 +6,9 @@ use crate::application::StopSignal;
 /// A database on a PostgreSQL server.
 pub const POSTGRES: &str = "paasmaker.service.postgres";
 
+/// The major versions that managed servers can ask for. The end leaves room for those that appear after this release.
+pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<u32> = 14..=99;
+
 pub(super) const KIND: ServiceKind = ServiceKind {
     plugin: POSTGRES,
     port: 5432,

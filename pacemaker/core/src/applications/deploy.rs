@@ -15,6 +15,7 @@ use common::protocol::Feature;
 use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::VariableName;
+use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
 
 use super::checks::{
@@ -91,6 +92,8 @@ pub struct Deployed {
     pub suggested_keep: Vec<KeptPath>,
     /// True if `package` contains versions of languages that its build fetched.
     pub has_fetched_languages: bool,
+    /// The tools that `package` was built with.
+    pub tools: Vec<ToolSpec>,
     /// The types with images, as their tags were resolved. Empty to resolve them now.
     pub pinned: Vec<InstanceTypeSpec>,
 }
@@ -110,6 +113,7 @@ impl State {
             origin: application.origins.last().cloned(),
             suggested_keep: version.spec.keep.clone(),
             has_fetched_languages: version.spec.fetched_languages().next().is_some(),
+            tools: version.spec.tools().into_iter().cloned().collect(),
             pinned: version
                 .spec
                 .instance_types

@@ -69,6 +69,8 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
                 .any(KeptPath::is_in_image)
                 .then_some(Feature::KeptImagePaths),
             build_needs,
+            (!spec.tools().is_empty() || services.iter().any(|service| service.version.is_some()))
+                .then_some(Feature::Toolchains),
             release_needs,
         ]),
     )

@@ -208,7 +208,7 @@ fn old_packages(application: &Application) -> Vec<(Timestamp, u64, DropVersions)
                 .then_some(versions)
         });
     old.filter_map(|versions| {
-        let size = total_size(versions.iter().flat_map(|version| version.packages()));
+        let size = total_size(versions.iter().flat_map(|version| version.own_packages()));
         let dropped = DropVersions {
             application: application.id,
             versions: versions.iter().map(|version| version.number).collect(),

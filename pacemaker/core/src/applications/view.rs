@@ -95,6 +95,7 @@ impl State {
             origins: application.origins.clone(),
             expires: application.expires,
             stopped: application.stopped,
+            uses_installed_tools: self.uses_installed_tools(application),
             condition: Some(self.condition(application)),
             keep: current
                 .map_or(&application.keep, |one| &one.spec.keep)
@@ -116,6 +117,7 @@ impl State {
             retreat: self.describe_retreat(application, version),
             recipe: version.spec.recipe.clone(),
             is_untried: version.is_untried,
+            tools: self.tool_views(application, version),
             instance_types: version
                 .spec
                 .instance_types

@@ -8,6 +8,7 @@ use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::{ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::manifest::overrides::{Overrides, canonical_key};
 use common::manifest::{self, CheckedManifest, Notice};
+use common::protocol::Feature;
 use common::workspace::{HOSTNAMES_KEY, PREVIEW_OF};
 
 use super::define::{Define, Operation};
@@ -15,6 +16,7 @@ use super::invalid;
 use crate::records::definitions::Definition;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
+use crate::toolchains::Inheritance;
 
 impl State {
     /// The command that gives an application a definition. Images whose tags are new must still be pinned.
@@ -74,6 +76,13 @@ impl State {
             return Err(invalid("a service has the name that the volumes need"));
         }
         spec.add_services(&definition.services);
+        if !self.supports(Feature::Toolchains) {
+            spec.services
+                .iter_mut()
+                .for_each(|service| service.version = None);
+        }
+        let before: Vec<_> = code.spec.tools().into_iter().cloned().collect();
+        self.fit_tools(&mut spec, &before, Inheritance::SamePackage);
         if code.spec.fetched_languages().next().is_some() {
             self.fetch_missing_languages(&mut spec);
         }

@@ -295,6 +295,7 @@ impl Definition {
                 env,
                 extensions: Vec::new(),
                 standby: false,
+                version: None,
             }),
         }
         Ok(())
@@ -354,6 +355,8 @@ fn export_service(service: &ServiceSpec) -> ServiceDocument {
         name: _,
         plugin,
         env,
+        // It only applies to a new server.
+        version: _,
     } = service.into();
     ServiceDocument { plugin, env }
 }

@@ -236,6 +236,11 @@ impl<'a> Draft<'a> {
 /// Removes what some pacemakers do not support yet.
 fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
     spec.skips_comparison &= protocol.supports(Feature::OptionalComparison);
+    if !protocol.supports(Feature::Toolchains) {
+        spec.services
+            .iter_mut()
+            .for_each(|service| service.version = None);
+    }
     if !protocol.supports(Feature::Overlap) {
         for instance_type in &mut spec.instance_types {
             instance_type.overlap = None;

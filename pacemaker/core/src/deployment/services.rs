@@ -30,6 +30,7 @@ fn new_service(
         env,
         extensions: Vec::new(),
         standby: false,
+        version: None,
     }
 }
 
@@ -41,13 +42,22 @@ impl Draft<'_> {
         }
         let suggested = self.request.options.suggested_services.iter();
         let missing: Vec<_> = suggested.filter(|service| self.lacks(service)).collect();
-        for SuggestedService { name, plugin, env } in missing {
+        for SuggestedService {
+            name,
+            plugin,
+            env,
+            version,
+        } in missing
+        {
             let title = service::database(plugin.as_str())
                 .map_or(plugin.as_str(), |database| database.title);
             let env = env
                 .iter()
                 .map(|(name, template)| (name.to_string(), template.clone()));
-            let service = new_service(name.clone(), plugin.clone(), env.collect());
+            let mut service = new_service(name.clone(), plugin.clone(), env.collect());
+            if self.state.supports(Feature::Toolchains) {
+                service.version = *version;
+            }
             let message = if self
                 .application
                 .current

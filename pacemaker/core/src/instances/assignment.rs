@@ -10,6 +10,7 @@ use common::instance::InstanceGoal;
 use common::isolation::{Confinement, ISOLATED_VARIABLE};
 use common::job::StepName;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
+use common::toolchain::{MAJOR_VARIABLE, OpenTools};
 
 use crate::limits::BUILD_TIMEOUT;
 use crate::records::applications::{Application, TypeRef, Version};
@@ -68,17 +69,15 @@ impl State {
         let application = self.applications.get(&instance.application)?;
         let version = application.versions.get(&instance.version)?;
         let spec = version.instance_type(&instance.instance_type)?;
-        self.instance_of(
-            application,
-            version,
-            spec,
-            PlacedInstance {
-                id: instance.id,
-                goal: instance.goal,
-                node: instance.node,
-                confinement: instance.confinement,
-            },
-        )
+        let placed = PlacedInstance {
+            id: instance.id,
+            goal: instance.goal,
+            node: instance.node,
+            confinement: instance.confinement,
+        };
+        let mut assigned = self.instance_of(application, version, spec, placed)?;
+        assigned.runtime.leave_out_compilers(&spec.startup);
+        Some(assigned)
     }
 
     /// An instance of a type, as its node's assignment describes it.
@@ -96,6 +95,9 @@ impl State {
     ) -> Option<AssignedInstance> {
         let (mut env, secrets) = version.environment_of(spec);
         self.add_server_variables(application, node, &mut env);
+        if let Some(tool) = application.live_tool(version) {
+            env.insert(MAJOR_VARIABLE.to_owned(), tool.wanted.clone());
+        }
         let mut services = version.service_credentials();
         let origin = version
             .adopted
@@ -227,6 +229,7 @@ impl State {
             home: version.home(),
             timeout: BUILD_TIMEOUT,
             images,
+            tools: self.open_tools(&version.spec),
             apt: prepare.apt.clone(),
             network,
             filters_calls: confinement.system_calls,
@@ -281,6 +284,7 @@ impl State {
             filters_calls: confinement.system_calls,
             services,
             images: Vec::new(),
+            tools: OpenTools::default(),
             apt: Vec::new(),
             home: version.home(),
             timeout: release.timeout,

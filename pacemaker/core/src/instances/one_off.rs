@@ -84,6 +84,7 @@ impl State {
                 credentials.values_mut().for_each(connect_directly);
             }
         }
+        self.add_client_programs(application, &mut version);
         match purpose {
             ClientPurpose::User | ClientPurpose::Files => {}
             ClientPurpose::Database => {
@@ -114,6 +115,7 @@ impl State {
             confinement,
         };
         let (node, mut assigned) = self.one_off_of(release, None, id, tried)?;
+        assigned.runtime.leave_out_compilers(&assigned.startup);
         if is_stripped {
             assigned.env.clear();
             assigned.secrets.clear();

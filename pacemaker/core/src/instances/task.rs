@@ -72,6 +72,7 @@ impl State {
                 plugin,
                 version: "1".to_owned(),
                 program: Program::Environment,
+                tools: Vec::new(),
             },
             startup: Vec::new(),
             env: BTreeMap::from([

@@ -3,15 +3,17 @@
 use std::cmp::Reverse;
 
 use common::api::VersionState;
-use common::assignment::{BuildState, PackageReference};
+use common::assignment::{BuildReport, BuildState, PackageReference};
 use common::id::{JobId, NodeId};
 use common::instance::{Failure, FailureCode};
 use common::job::{JobState, StepName};
 use common::node::Role;
 use common::protocol::Feature;
+use common::toolchain::ToolSpec;
 
 use super::failure::job_failure;
 use super::run;
+use super::steps::StepContext;
 use crate::action::Action;
 use crate::instances::truncated;
 use crate::nodes::suits;
@@ -154,6 +156,9 @@ pub(super) fn outcome(
     let report = &new_plan.reports.hearts.get(&node)?.report;
     let mut builds = report.builds.iter();
     let build = builds.find(|build| build.job == job && build.is_release == is_release)?;
+    if let Some(action) = pin_tools(new_plan.state, node, build) {
+        return Some(action);
+    }
     match &build.state {
         BuildState::Running => None,
         BuildState::Succeeded { package } => {
@@ -172,6 +177,24 @@ pub(super) fn outcome(
             failure: truncated(new_plan.state, failure),
         }),
     }
+}
+
+/// Records the choices of a build that its release does not have yet.
+fn pin_tools(state: &State, node: NodeId, build: &BuildReport) -> Option<Action> {
+    let job = build.job;
+    let spec = &StepContext::of(state, state.jobs.get(&job)?)?.version.spec;
+    let is_open = |choice: &&ToolSpec| {
+        let mut tools = spec.tools().into_iter();
+        tools.any(|tool| tool.toolchain.is_none() && tool.is_same_request(choice))
+    };
+    let tools: Vec<ToolSpec> = build.tools.iter().filter(is_open).cloned().collect();
+    let mut toolchains = tools.iter().filter_map(|tool| tool.toolchain.as_ref());
+    if toolchains.any(|toolchain| !state.has_package(&toolchain.package.digest)) {
+        let reason = "its toolchain was deleted with the last release that used it: deploy again";
+        let failure = Failure::new(FailureCode::FetchFailed, reason);
+        return Some(Action::FailBuild { job, node, failure });
+    }
+    (!tools.is_empty()).then_some(Action::PinTools { job, node, tools })
 }
 
 impl Transition<'_> {
@@ -274,7 +297,11 @@ impl Transition<'_> {
         Ok(())
     }
 
-    fn check_building(&self, id: JobId, builder: Option<NodeId>) -> Result<(), Rejection> {
+    pub(crate) fn check_building(
+        &self,
+        id: JobId,
+        builder: Option<NodeId>,
+    ) -> Result<(), Rejection> {
         let Some(record) = self.state.jobs.get(&id) else {
             return Err(stale(format!("there is no job {id}")));
         };

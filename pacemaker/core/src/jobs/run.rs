@@ -15,6 +15,7 @@ use common::job::{JobFailure, JobKind, JobState, StepName};
 use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::Span;
+use common::toolchain::OpenTools;
 use serde::{Deserialize, Serialize};
 
 use super::build::{can_build, outcome};
@@ -190,6 +191,7 @@ impl State {
             filters_calls: confinement.system_calls,
             services,
             images: Vec::new(),
+            tools: OpenTools::default(),
             apt: Vec::new(),
             home: version.home(),
             timeout: LIFETIME,

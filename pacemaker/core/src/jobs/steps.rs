@@ -341,6 +341,7 @@ mod tests {
             env: BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         }];
         let full = steps_of_deployment(&spec, true, ProtocolVersion::CURRENT);
         assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));

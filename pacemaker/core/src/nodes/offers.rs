@@ -11,6 +11,7 @@ use common::id::NodeId;
 use common::manifest::runtime;
 use common::node::{NodeDescription, NodeState, Role};
 use common::protocol::Feature;
+use common::toolchain::ToolSpec;
 
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, RejectionCode};
@@ -50,6 +51,9 @@ impl State {
         }
         // `pm` concludes from this runtime which keys of a manifest the cluster accepts.
         nodes.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || self.supports(Feature::Images));
+        nodes.retain(|(.., version), _| {
+            *version != Capability::Toolchains.version() || self.has_toolchains()
+        });
         let views = nodes
             .into_iter()
             .map(|((plugin, _, version), nodes)| RuntimeView {
@@ -89,6 +93,7 @@ impl State {
             let description = &node.node.description;
             node.takes_builds()
                 && runtime.is_none_or(|runtime| offers(description, runtime))
+                && runs_tools(description, spec.tools())
                 && spec
                     .fetched_languages()
                     .all(|language| can_fetch(description, language))
@@ -107,10 +112,12 @@ impl State {
         source: &Digest,
         spec: &VersionSpec,
     ) -> Result<(), Rejection> {
-        if self.has_package(source) {
+        if self.has_package(source) || self.has_toolchains() {
             return Ok(());
         }
         let mut spec = spec.clone();
+        spec.runtimes_mut()
+            .for_each(|runtime| runtime.tools.clear());
         if self.supports(Feature::FetchedLanguages) {
             self.fetch_missing_languages(&mut spec);
         }
@@ -198,6 +205,7 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
             "run images with `environment`, `contents`, `read_only`, `restart` or `ready`"
         }
         Capability::Isolation => "isolate applications",
+        Capability::Toolchains | Capability::OwnTools => "fetch toolchains",
         Capability::Buildah => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };
@@ -205,12 +213,22 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     Err(RejectionCode::NotOffered.with(reason))
 }
 
-/// True if the node has this version of this runtime.
+/// True if the node can run the tools of a runtime, and has its version unless a toolchain provides that.
 pub(crate) fn offers(description: &NodeDescription, runtime: &RuntimeSpec) -> bool {
-    description
-        .runtimes
-        .get(&runtime.plugin)
-        .is_some_and(|versions| versions.contains(&runtime.version))
+    let versions = description.runtimes.get(&runtime.plugin);
+    let is_installed = versions.is_some_and(|versions| versions.contains(&runtime.version));
+    runs_tools(description, &runtime.tools) && (is_installed || runtime.has_own_language())
+}
+
+/// True if a node can mount these tools, and fetch those that have no toolchain yet.
+pub(crate) fn runs_tools<'a>(
+    node: &NodeDescription,
+    tools: impl IntoIterator<Item = &'a ToolSpec>,
+) -> bool {
+    tools.into_iter().all(|spec| match &spec.toolchain {
+        Some(toolchain) => has_version(node, runtime::IMAGE, &toolchain.architecture),
+        None => has_ability(node, Capability::Toolchains),
+    })
 }
 
 /// True if the node has the files of the application, or no node has them yet.
@@ -344,6 +362,15 @@ fn not_offered(
     let offered = offered_runtimes(state);
     // The runtimes of `pm` itself have one version, and cannot be installed.
     let is_builtin = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
+    if !runtime.tools.is_empty()
+        && !offered.is_empty()
+        && (is_builtin || runtime.has_own_language())
+    {
+        let needs = Capability::Toolchains.needs();
+        return RejectionCode::NotOffered.with(format!(
+            "no node can run the toolchains of {subject}: a node needs the processors of the one that built it, {needs}"
+        ));
+    }
     let is_absent = !offered.is_empty() && !offered.contains_key(plugin.as_str());
     let advice = match state.install_command(spec).filter(|_| is_absent) {
 _ if is_builtin => String::new(),

@@ -42,10 +42,9 @@ impl LogCommand for RecordInstallation {
 impl State {
     /// The one command that installs all missing languages and database servers of a version.
     pub(super) fn install_command(&self, spec: &VersionSpec) -> Option<String> {
-        let types = spec.instance_types.iter().map(|one| &one.runtime);
-        let languages = types.chain(spec.prepare.iter().flat_map(|prepare| &prepare.runtime));
-        let languages =
-            languages.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let languages = spec
+            .runtimes()
+            .filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
         let mut plugins: Vec<&str> = languages.map(|runtime| runtime.plugin.as_str()).collect();
         for service in spec
             .services

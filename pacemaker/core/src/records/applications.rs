@@ -208,6 +208,9 @@ pub struct Application {
     /// Set while its requests fail or are slow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<ConditionView>,
+    /// The major version of a managed server's live data, if the server has ever had a toolchain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_major: Option<u32>,
     /// The safe update that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<Update>,
@@ -397,6 +400,7 @@ impl Application {
             last_builder: None,
             serves: None,
             upgrade: None,
+            server_major: None,
             old_data: Vec::new(),
             replication: None,
             file_standby: Box::default(),
@@ -498,8 +502,14 @@ impl Version {
         self.is_untried && self.repeats.is_some() && self.change.is_none()
     }
 
-    /// Its source and its built package, which may be the same.
+    /// Its own packages, and its toolchains.
     pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
+        let toolchains = self.spec.toolchains().map(|toolchain| &toolchain.package);
+        self.own_packages().chain(toolchains)
+    }
+
+    /// Its source and its built package, which may be the same.
+    pub(crate) fn own_packages(&self) -> impl Iterator<Item = &PackageReference> {
         let all = std::iter::once(&self.source).chain(&self.package);
         all.filter(|package| !package.is_empty())
     }

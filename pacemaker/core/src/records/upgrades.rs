@@ -15,7 +15,10 @@ pub struct Upgrade {
     pub step: UpgradeStep,
     /// The number of the old data to go back to. None for an upgrade to the newest version.
     pub undoes: Option<u64>,
-    /// Known after the first step.
+    /// The major version to fetch. None if the node's programs are used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fetches: Option<u32>,
+    /// Known after the step `Check`.
     pub versions: MajorVersions,
     /// The number of the service's last backup before this upgrade ordered one.
     pub last_backup: u64,
@@ -25,7 +28,7 @@ pub struct Upgrade {
     pub by: Option<String>,
 }
 
-/// The steps of an upgrade, in order.
+/// The steps of an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UpgradeStep {
     /// Check that the node has the programs of both versions, and enough disk space.
@@ -36,6 +39,8 @@ pub enum UpgradeStep {
     Switch,
     /// Wait until the server responds.
     Start,
+    /// Wait for a release of the server with the toolchain. An upgrade with this step has it between `BackUp` and `Check`.
+    Fetch,
 }
 
 /// The major versions before and after an upgrade.

@@ -280,9 +280,10 @@ Err(RejectionCode::Busy.with(reason))
             return Ok(());
         };
         let plugin = &spec.runtime.plugin;
-        // An image moves with its data.
-        let kind = servers()
-            .find(|kind| kind.runtime == plugin.as_str() && spec.runtime.image().is_none());
+        // An image or a toolchain moves with its data.
+        let is_installed = spec.runtime.image().is_none()
+            && server.and_then(Application::live_toolchain).is_none();
+        let kind = servers().find(|kind| kind.runtime == plugin.as_str() && is_installed);
         let offered = node.node.description.runtimes.get(plugin);
         let offered = offered.map_or(&[][..], Vec::as_slice);
         if kind.is_none_or(|kind| offered.iter().any(|programs| kind.reads(programs, version))) {

@@ -3,6 +3,7 @@
 use common::assignment::MissingProgram;
 use common::id::NodeId;
 use common::manifest::service::servers;
+use common::toolchain::tools::FIRST_COMPLETE_VERSION;
 
 use crate::node_reports::NodeReports;
 use crate::nodes::{describe_data, workspace_flag};
@@ -31,14 +32,20 @@ impl State {
         let kind = servers().find(|kind| kind.runtime == runtime.plugin.as_str())?;
         let data = self.stored_data(server, &server.services.first()?.name)?;
         let (title, package) = (kind.title, kind.package);
+        let flag = workspace_flag(&data.workspace);
         let (needed, help) = match missing.major {
+            Some(major) if self.has_toolchains() && major >= FIRST_COMPLETE_VERSION => (
+                format!("{title} {major}"),
+                format!(
+                    "`pm service upgrade {} {} --to {major}{flag}`, which fetches it",
+                    data.application, data.service
+                ),
+            ),
             Some(major) => (
                 format!("{title} {major}"),
                 format!(
-                    "`apt-get install {package}-{major}` there. To switch to a newer version, then run `pm service upgrade {} {}{}`",
-                    data.application,
-                    data.service,
-                    workspace_flag(&data.workspace)
+                    "`apt-get install {package}-{major}` there. To switch to a newer version, then run `pm service upgrade {} {}{flag}`",
+                    data.application, data.service
                 ),
             ),
             None => (

@@ -1,9 +1,9 @@
 //! Managed servers, each for one service of one application.
 //!
 //! Such a server is also an application, such as `db.shop` for the service `db` of `shop`. So it is placed, monitored,
-//! explained and logged like any other, and the rest of the state need not know about it. Its programs are on its
-//! node, unless it runs from an image (`image_servers`). So is its data, which binds it there. It only changes together
-//! with its service.
+//! explained and logged like any other, and the rest of the state need not know about it. Its programs come from
+//! its node, a toolchain (`toolchains::servers`) or an image (`image_servers`). Its data binds it to its node. It only
+//! changes together with its service.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -26,6 +26,7 @@ use common::protocol::Feature;
 use common::secret::Hidden;
 use common::settings::VariableName;
 use common::time::Span;
+use common::toolchain::{Tool, ToolSpec};
 use serde::{Deserialize, Serialize};
 
 use super::image_servers::use_image;
@@ -105,6 +106,9 @@ pub struct MakeServer {
     /// Its image, if it runs from one. It is in the log, so that every pacemaker derives the same release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<Box<ImageSpec>>,
+    /// Its toolchain, if it does not run the node's program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tool: Option<Box<ToolSpec>>,
 }
 
 /// Deletes a managed server with its data.
@@ -118,9 +122,10 @@ pub struct RemoveServer {
 
 impl LogCommand for MakeServer {
     fn needs(&self) -> Option<Feature> {
-        Some(match self.image {
-            Some(_) => Feature::MongoDb,
-            None => Feature::Services,
+        Some(match (&self.tool, &self.image) {
+            (Some(_), _) => Feature::Toolchains,
+            (None, Some(_)) => Feature::MongoDb,
+            (None, None) => Feature::Services,
         })
     }
 
@@ -154,6 +159,9 @@ impl LogCommand for MakeServer {
         if let Some(image) = &self.image {
             use_image(&mut spec, image).map_err(invalid)?;
         }
+        if let Some(tool) = &self.tool {
+            spec.set_tools(std::slice::from_ref(tool));
+        }
         check_offered(state, &spec)?;
         state.check_instances(1)?;
         let mut application = known.cloned().unwrap_or_else(|| Application {
@@ -167,10 +175,27 @@ impl LogCommand for MakeServer {
             let password = Value::Secret(self.password.clone());
             application.settings.all.insert(name, password);
         }
-        let steps = steps_of_deployment(&spec, true, state.protocol);
+        application.server_major = self.tool.as_ref().and_then(|tool| tool.wanted.parse().ok());
+        let id = application.id;
+        let outcome = change.deploy_server(application, spec)?;
+        if let Some(owner) = change.application(self.application) {
+            owner.servers.insert(self.service.clone(), id);
+        }
+        Ok(outcome)
+    }
+}
+
+impl Transition<'_> {
+    /// Adds a release of a managed server, and begins its job.
+    pub(super) fn deploy_server(
+        &mut self,
+        server: Application,
+        spec: VersionSpec,
+    ) -> Result<Outcome, Rejection> {
+        let steps = steps_of_deployment(&spec, true, self.state.protocol);
         let no_package = PackageReference::empty();
         let deploy = Deploy {
-            workspace: change.state.stub_of(application.workspace)?,
+            workspace: self.state.stub_of(server.workspace)?,
             spec: Box::new(spec),
             manifest: String::new(),
             source: no_package.digest.clone(),
@@ -183,15 +208,10 @@ impl LogCommand for MakeServer {
             secrets: std::collections::BTreeMap::new(),
             backs_up: false,
         };
-        let (mut application, mut version) = deploy.draft(application, no_package, None, change);
-        change.state.bind_to_files(&mut application, &mut version)?;
-        let target = change.add_version(application, version, BTreeSet::new());
-        if let Some(owner) = change.application(self.application) {
-            owner
-                .servers
-                .insert(self.service.clone(), target.application);
-        }
-        Ok(change.begin_job(JobKind::Deploy, target, &steps))
+        let (mut server, mut version) = deploy.draft(server, no_package, None, self);
+        self.state.bind_to_files(&mut server, &mut version)?;
+        let target = self.add_version(server, version, BTreeSet::new());
+        Ok(self.begin_job(JobKind::Deploy, target, &steps))
     }
 }
 
@@ -320,8 +340,11 @@ impl State {
         })
     }
 
-    /// True if some node has the programs of a server.
+    /// True if some node has the programs of a server, or can fetch them.
     pub(crate) fn can_run(&self, server: &Server) -> bool {
+        if Tool::of_runtime(server.runtime).is_some() && self.has_toolchains() {
+            return true;
+        }
         let is_supported = !runs_in_image(server.shared) || self.supports(Feature::MongoDb);
         let mut nodes = self.nodes.values();
         is_supported
@@ -425,6 +448,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
                 plugin: PluginName::parse(server.runtime)?,
                 version: LATEST.to_owned(),
                 program: Program::Environment,
+                tools: Vec::new(),
             },
             startup: Vec::new(),
             sandbox: SandboxSpec::default(),
@@ -460,6 +484,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             env: std::collections::BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         }],
     })
 }

@@ -1,11 +1,14 @@
 //! Upgrading a managed PostgreSQL to another major version.
 //!
 //! ```text
-//! UpgradeServer ─► Check ─► BackUp ─► Switch ─► Start ─► the old data is kept for a week (`old_data`)
+//! with the node's programs:  Check ─► BackUp ──────────┬─► Switch ─► Start ─► the old data is kept for a week
+//! with a toolchain:          BackUp ─► Fetch ─► Check ─┘   (or it ends here, if the major version stays)
 //! ```
 //! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during a
 //! move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
 //! version in which it then responds says whether the upgrade succeeded.
+
+mod fetch;
 
 use common::api::services::EndedOrder;
 use common::api::upgrades::UpgradeView;
@@ -36,6 +39,9 @@ pub struct UpgradeServer {
     pub service: ServiceName,
     /// True to go back.
     pub undo: bool,
+    /// The major version to fetch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<u32>,
 }
 
 /// Records the outcome of a step of an upgrade, and begins the next one.
@@ -66,7 +72,10 @@ pub enum UpgradeOutcome {
 
 impl LogCommand for UpgradeServer {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::ServerUpgrades)
+        Some(
+            self.to
+                .map_or(Feature::ServerUpgrades, |_| Feature::Toolchains),
+        )
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -95,23 +104,37 @@ impl LogCommand for UpgradeServer {
             let reason = format!("the machine of `{}` does not respond", server.name);
             return Err(RejectionCode::NotOffered.with(reason));
         };
+        let fetches = if self.undo {
+            None
+        } else {
+            server.upgrade_target(self.to)
+        };
+        let serves = ServiceReference {
+            application: self.application,
+            service: service.clone(),
+        };
+        let orders = server.backups.values().map(|orders| orders.orders).max();
+        let mut upgrade = Upgrade {
+            // A cluster that was recovered from an older copy must not reuse the number of old data.
+            order: orders.unwrap_or_default().saturating_add(1).max(now.0),
+            node,
+            step: UpgradeStep::Check,
+            undoes,
+            fetches,
+            versions: MajorVersions::default(),
+            last_backup: 0,
+            failure: None,
+            by,
+        };
         let id = server.id;
+        if let Some(major) = fetches {
+            change.prepare_fetch(&serves, major, &mut upgrade)?;
+        }
         if let Some(server) = change.application(id)
             && let Some(orders) = server.directory_backups()
         {
-            // A cluster that was recovered from an older copy must not reuse the number of old data.
-            orders.orders = orders.orders.saturating_add(1).max(now.0);
-            let order = orders.orders;
-            server.upgrade = Some(Box::new(Upgrade {
-                order,
-                node,
-                step: UpgradeStep::Check,
-                undoes,
-                versions: MajorVersions::default(),
-                last_backup: 0,
-                failure: None,
-                by,
-            }));
+            orders.orders = upgrade.order;
+            server.upgrade = Some(Box::new(upgrade));
         }
         Ok(Outcome::Done)
     }
@@ -152,6 +175,24 @@ impl LogCommand for RecordUpgrade {
             _ if change.state.has_order(&serves) => {
                 let reason = "another operation on the data is in progress";
                 return Err(RejectionCode::Busy.with(reason));
+            }
+            (UpgradeStep::BackUp, _) if upgrade.fetches.is_some() => {
+                let failure = change.state.failure_of_backup(&serves, upgrade.last_backup);
+                failure.or_else(|| {
+                    change
+                        .fetch(&serves, &mut upgrade)
+                        .err()
+                        .map(|refusal| refusal.message)
+                })
+            }
+            (UpgradeStep::Fetch, _) => {
+                upgrade.step = UpgradeStep::Check;
+                None
+            }
+            (_, UpgradeOutcome::Possible(versions)) if upgrade.fetches.is_some() => {
+                upgrade.versions = *versions;
+                upgrade.step = change.after_check(self.server, *versions);
+                None
             }
             (_, UpgradeOutcome::Possible(versions)) => {
                 upgrade.versions = *versions;
@@ -206,6 +247,15 @@ impl Transition<'_> {
         let MajorVersions { from, to } = upgrade.versions;
         let expires = self.now().after(REPLACED_DATA_KEPT);
         let before = upgrade.failure.as_deref();
+        if from == to {
+            let failure = match outcome {
+                UpgradeOutcome::Failed(reason) => Some(reason.clone()),
+                UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => {
+                    None
+                }
+            };
+            return self.end_upgrade(id, upgrade.order, failure);
+        }
         let (is_swapped, failure) = match outcome {
             UpgradeOutcome::Serving(version) if *version != to => {
                 let reason = before.unwrap_or("the data was not replaced");
@@ -221,6 +271,12 @@ impl Transition<'_> {
                 (true, None)
             }
         };
+        if is_swapped && let Some(server) = self.application(id) {
+            let has_toolchains = server
+                .current_version()
+                .is_some_and(|version| !version.spec.tools().is_empty());
+            server.server_major = has_toolchains.then_some(to);
+        }
         if let Some(server) = self.application(id)
             && (is_swapped || upgrade.undoes.is_none())
         {

@@ -33,6 +33,7 @@ pub(crate) fn shell_runtime() -> RuntimeSpec {
         program: Program::Command {
             launch_command: "serve %(port)d".to_owned(),
         },
+        tools: Vec::new(),
     }
 }
 

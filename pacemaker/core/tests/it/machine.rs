@@ -395,6 +395,7 @@ impl Machine {
                 is_release: false,
                 job: build.job,
                 state: build_state(build.job, progress),
+                tools: Vec::new(),
             })
             .collect();
         self.report_heart(node, assignment.generation, instances, builds);

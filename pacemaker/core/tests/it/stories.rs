@@ -38,6 +38,7 @@ mod shutdowns;
 mod spread;
 mod standby;
 mod switchovers;
+mod toolchains;
 mod updates;
 mod upgrades;
 mod users;

@@ -11,6 +11,7 @@ use common::replication::{
 use common::time::{Span, Timestamp};
 
 use super::{ReplicationStep, StepReplication};
+use crate::nodes::runs_tools;
 use crate::records::applications::Application;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, RejectionCode};
@@ -405,13 +406,21 @@ impl Pair<'_> {
     /// The best other node for a standby: one that has not failed as one, in another zone, with few instances.
     pub(super) fn candidate(&self, major: u32) -> Option<NodeId> {
         let primary = self.state.nodes.get(&self.primary)?;
-        let (icu, major) = (icu_of(primary)?, major.to_string());
+        let major = major.to_string();
+        let has_same_programs = |node: &NodeRecord| {
+            let has_major =
+                postgres_versions(node).any(|version| version.split('.').next() == Some(&major));
+            has_major && icu_of(node).is_some() && icu_of(node) == icu_of(primary)
+        };
+        let tools = self.server.current_version()?.spec.tools();
         let nodes = self.state.nodes.values().filter(|node| {
             let is_other =
                 node.node.id != self.primary && Some(node.node.id) != self.record.standby;
-            let has_major =
-                postgres_versions(node).any(|version| version.split('.').next() == Some(&major));
-            is_other && node.takes_instances() && has_major && icu_of(node) == Some(icu)
+            let has_programs = self.server.live_toolchain().is_some() || has_same_programs(node);
+            is_other
+                && node.takes_instances()
+                && has_programs
+                && runs_tools(&node.node.description, tools.iter().copied())
         });
         let rank = |node: &&NodeRecord| {
             let shares_zone = node.node.description.zone == primary.node.description.zone;

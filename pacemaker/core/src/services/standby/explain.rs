@@ -39,8 +39,10 @@ impl Pair<'_> {
             return retired.find_map(|node| self.server_problem("standby", *node));
         }
         let major = self.seen.status(self.primary)?.major?;
-        self.candidate(major).is_none()
-            .then(|| format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it"))
+        self.candidate(major).is_none().then(|| match self.server.live_toolchain() {
+            Some(toolchain) => format!("no other machine runs toolchains for {}: add one", toolchain.architecture),
+            None => format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it"),
+        })
     }
 
     fn server_problem(&self, role: &str, node: NodeId) -> Option<String> {

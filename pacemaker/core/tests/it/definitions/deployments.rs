@@ -54,6 +54,7 @@ fn with_database(world: &mut World, manifest: &str) -> DeploymentRequest {
         name: "db".parse().unwrap(),
         plugin: POSTGRES.parse().unwrap(),
         env: [].into(),
+        version: None,
     });
     request
 }

@@ -197,6 +197,7 @@ pub(super) fn outside_service(variant: u64) -> ServiceSpec {
         env: BTreeMap::new(),
         extensions: Vec::new(),
         standby: false,
+        version: None,
     }
 }
 

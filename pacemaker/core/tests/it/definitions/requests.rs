@@ -64,6 +64,7 @@ pub(super) fn upload(world: &mut World, workspace: &str, manifest: &str) -> Depl
         origin: None,
         suggested_keep: Vec::new(),
         has_fetched_languages: false,
+        tools: Vec::new(),
         pinned: Vec::new(),
     };
     deployment(workspace, content, CodeSource::Upload)

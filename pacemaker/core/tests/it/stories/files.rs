@@ -35,6 +35,7 @@ pub(super) fn with_files() -> VersionSpec {
             env: BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         }],
         ..version_spec("hello", types.to_vec())
     }

@@ -46,6 +46,7 @@ pub(super) fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
             env: BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         }],
         ..hello(1)
     };
@@ -99,6 +100,7 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
                 plugin: service.plugin.clone(),
                 password: Sealed("00".to_owned()),
                 image: None,
+                tool: None,
             });
             world.apply(&make).unwrap();
             None

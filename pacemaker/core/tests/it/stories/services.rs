@@ -32,6 +32,7 @@ fn with_database(size: &str) -> VersionSpec {
             env: BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         }],
         ..hello(1)
     }

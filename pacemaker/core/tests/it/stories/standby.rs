@@ -293,6 +293,7 @@ fn upgrade_is_refused_until_the_standby_is_gone() {
         application: SHOP,
         service: name(),
         undo: false,
+        to: None,
     };
     let upgrade = Command::UpgradeServer(upgrade);
 

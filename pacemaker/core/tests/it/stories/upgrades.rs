@@ -20,6 +20,7 @@ fn upgrade(undo: bool) -> Command {
         application: SHOP,
         service: name(),
         undo,
+        to: None,
     })
 }
 

@@ -152,6 +152,7 @@ impl Heart {
                     is_release: *is_release,
                     job: *job,
                     state: state.clone(),
+                    tools: Vec::new(),
                 })
                 .collect(),
             protocol: ProtocolVersion::CURRENT,

@@ -1,0 +1,163 @@
+//! Toolchains: exact versions of languages, package managers and PostgreSQL, which the cluster stores like packages.
+//!
+//! ```text
+//! project ─► `tools: {node: 22}` ─► ToolSpec ─► the build chooses and fetches ─► Toolchain ─► mounted in each sandbox
+//! ```
+//! [`tools`] lists what exists, and [`choice`] selects a version. `project::version` reads what a project asks for,
+//! `pacemaker_core::toolchains` decides what a release keeps, and `heart::toolchains` fetches and mounts them.
+
+pub mod choice;
+pub mod range;
+pub mod tools;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::digest::PackageReference;
+
+pub use self::tools::Tool;
+
+/// The directory of toolchains in a sandbox. Their programs contain their own paths, so it can never change.
+pub const DIRECTORY: &str = "/run/paasmaker/tools";
+
+/// The request that every version fulfills. It selects the current long-term release, if the tool has those.
+pub const ANY: &str = "latest";
+
+/// The credential with the directory of a managed server's client programs. Only `pm service client` gets it.
+pub const PROGRAMS_CREDENTIAL: &str = "programs";
+
+/// The variable with the major version in which a managed server creates its data, if it has a toolchain for that.
+pub const MAJOR_VARIABLE: &str = "SERVER_MAJOR";
+
+/// A tool that a runtime needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ToolSpec {
+    /// The name of the tool, such as `node`.
+    pub name: String,
+    /// A version, a range, or [`ANY`].
+    pub wanted: String,
+    /// The series that is preferred over the current long-term release, such as the one that ran before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<String>,
+    /// True if the node's own program may be used if the toolchain cannot be fetched.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_optional: bool,
+    /// True in the assignment of an instance that does not need it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_left_out: bool,
+    /// None until a build has chosen it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub toolchain: Option<Toolchain>,
+}
+
+/// An exact version of a tool, with the libraries that it needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Toolchain {
+    /// The name of the tool.
+    pub name: String,
+    /// The exact version.
+    pub version: String,
+    /// The processors that it runs on, such as `x86_64`.
+    pub architecture: String,
+    /// Its files.
+    pub package: PackageReference,
+}
+
+/// The tools that a build must choose versions for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OpenTools {
+    /// The tools without a toolchain.
+    pub wanted: Vec<ToolSpec>,
+    /// The toolchains that the cluster already has of these tools.
+    pub stored: Vec<Toolchain>,
+}
+
+impl OpenTools {
+    /// True if the build has nothing to choose.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.wanted.is_empty()
+    }
+}
+
+/// A tool of a release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ToolView {
+    /// The name of the tool, as under `tools` in a manifest.
+    pub name: String,
+    /// The version or range that the release asks for.
+    pub wanted: String,
+    /// The exact version.
+    pub version: String,
+    /// True for a program that is installed on the nodes, instead of a toolchain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_installed: bool,
+    /// True if its makers no longer fix this version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_ended: bool,
+    /// A newer patch release that the release's request allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newer: Option<String>,
+}
+
+impl ToolView {
+    /// The reason to update it, if there is one.
+    #[must_use]
+    pub fn concern(&self) -> Option<String> {
+        let newer = self
+            .newer
+            .as_ref()
+            .map(|newer| format!("{newer} is available"));
+        self.has_ended
+            .then(|| "past its end of life".to_owned())
+            .or(newer)
+    }
+}
+
+/// `Node.js 22.22.3`.
+impl std::fmt::Display for ToolView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let title = Tool::find(&self.name).map_or(&*self.name, |tool| tool.title);
+        let place = if self.is_installed {
+            " of the nodes"
+        } else {
+            ""
+        };
+        write!(f, "{title} {}{place}", self.version)
+    }
+}
+
+impl ToolSpec {
+    /// A request for which no version has been chosen.
+    #[must_use]
+    pub fn new(name: &str, wanted: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            wanted: wanted.to_owned(),
+            series: None,
+            is_optional: false,
+            is_left_out: false,
+            toolchain: None,
+        }
+    }
+
+    /// True if both ask for the same versions of the same tool.
+    #[must_use]
+    pub fn is_same_request(&self, other: &Self) -> bool {
+        (&self.name, &self.wanted) == (&other.name, &other.wanted)
+    }
+}
+
+/// The directory of a toolchain in a sandbox.
+#[must_use]
+pub fn directory(name: &str, version: &str) -> String {
+    format!("{DIRECTORY}/{name}-{version}")
+}
+
+impl Toolchain {
+    /// Its directory in a sandbox.
+    #[must_use]
+    pub fn directory(&self) -> String {
+        directory(&self.name, &self.version)
+    }
+}

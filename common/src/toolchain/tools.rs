@@ -1,0 +1,196 @@
+//! The tools that the cluster can fetch. Adding one takes an entry in [`TOOLS`].
+
+use jiff::civil::date;
+use jiff::tz::TimeZone;
+
+use super::range::{self, Tilde};
+use crate::time::Timestamp;
+
+/// PostgreSQL with pgvector.
+pub const POSTGRES: &str = "postgres";
+/// The same with PostGIS, whose libraries double its size.
+pub const POSTGIS: &str = "postgis";
+/// The first PostgreSQL whose toolchain can read all data of a distribution's build. Older ones lack ICU or LZ4.
+pub const FIRST_COMPLETE_VERSION: u32 = 17;
+/// The runtime of a managed PostgreSQL.
+const POSTGRES_SERVER: &str = "paasmaker.server.postgres";
+
+/// The extensions of PHP that its toolchain has, as Debian names their packages.
+const PHP_PACKAGES: &[&str] = &[
+    "bcmath", "bz2", "curl", "gd", "gmp", "intl", "ldap", "mbstring", "mysql", "opcache", "pgsql",
+    "readline", "redis", "soap", "sqlite3", "xml", "zip",
+];
+
+/// The place that a tool is fetched from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The packages of conda-forge.
+    CondaForge,
+    /// A package that its makers publish for npm.
+    Npm,
+    /// The packages of a release of Debian.
+    Debian,
+}
+
+/// A language, a package manager or a server.
+#[derive(Debug)]
+pub struct Tool {
+    /// Its name in manifests and paths.
+    pub name: &'static str,
+    /// Its name for people.
+    pub title: &'static str,
+    /// Its main program.
+    pub program: &'static str,
+    /// The runtime that it provides.
+    pub runtime: Option<&'static str>,
+    /// The place that it is fetched from.
+    pub origin: Origin,
+    /// Its packages there.
+    pub packages: &'static [&'static str],
+    /// The count of numbers that name a series: 2 for `3.11.4`, whose patch releases are compatible.
+    pub series_length: usize,
+    /// The current long-term series. Without one, the newest version is the default.
+    pub default_series: Option<&'static str>,
+    /// The long-term series with the year and month in which their support ends, oldest first. Older series and those
+    /// in between have ended.
+    pub support: &'static [(&'static str, i16, i8)],
+    /// The series whose builds at the origin lack security fixes.
+    pub unpatched: &'static [&'static str],
+    /// The default values of variables. `{}` stands for the directory of the toolchain.
+    pub variables: &'static [(&'static str, &'static str)],
+    /// True if the programs that it builds run without it.
+    pub is_for_builds: bool,
+}
+
+const fn conda(name: &'static str, title: &'static str, packages: &'static [&'static str]) -> Tool {
+    Tool {
+        name,
+        title,
+        program: name,
+        runtime: None,
+        origin: Origin::CondaForge,
+        packages,
+        series_length: 1,
+        default_series: None,
+        support: &[],
+        unpatched: &[],
+        variables: &[],
+        is_for_builds: false,
+    }
+}
+
+const fn npm(name: &'static str, title: &'static str, packages: &'static [&'static str]) -> Tool {
+    Tool {
+        origin: Origin::Npm,
+        ..conda(name, title, packages)
+    }
+}
+
+#[rustfmt::skip]
+const fn postgres(name: &'static str, title: &'static str, packages: &'static [&'static str]) -> Tool {
+    Tool { program: "postgres", runtime: Some(POSTGRES_SERVER), default_series: Some("18"),
+        support: &[("14", 2026, 11), ("15", 2027, 11), ("16", 2028, 11), ("17", 2029, 11), ("18", 2030, 11)],
+        ..conda(name, title, packages) }
+}
+
+/// All tools, in the order in which they are fetched: npm needs Node.js. Later ones come first in the `PATH`.
+#[rustfmt::skip]
+pub const TOOLS: &[Tool] = &[
+    Tool { program: "python3", runtime: Some("paasmaker.runtime.python"), series_length: 2, default_series: Some("3.14"),
+        support: &[("3.10", 2026, 10), ("3.11", 2027, 10), ("3.12", 2028, 10), ("3.13", 2029, 10), ("3.14", 2030, 10)],
+        ..conda("python", "Python", &["python"]) },
+    Tool { runtime: Some("paasmaker.runtime.node"), default_series: Some("26"),
+        support: &[("20", 2026, 4), ("22", 2027, 4), ("24", 2028, 4), ("26", 2029, 4)],
+        variables: &[("npm_config_nodedir", "{}")],
+        ..conda("node", "Node.js", &["nodejs"]) },
+    // Many gems still exclude Ruby 4.
+    Tool { runtime: Some("paasmaker.runtime.ruby"), series_length: 2, default_series: Some("3.4"), unpatched: &["3.2", "3.3"],
+        support: &[("3.2", 2026, 3), ("3.3", 2027, 3), ("3.4", 2028, 3), ("4.0", 2029, 3)],
+        ..conda("ruby", "Ruby", &["ruby"]) },
+    // conda-forge's PHP has neither FPM nor the extensions that applications need.
+    Tool { runtime: Some("paasmaker.runtime.php"), origin: Origin::Debian, series_length: 2, default_series: Some("8.4"),
+        support: &[("8.2", 2026, 12), ("8.3", 2027, 12), ("8.4", 2028, 12)],
+        ..conda("php", "PHP", PHP_PACKAGES) },
+    // The other build of Go brings its own C compiler. This one can use the node's.
+    Tool { runtime: Some("paasmaker.runtime.go"), series_length: 2, is_for_builds: true, support: &[("1.26", 2027, 2)],
+        variables: &[("CGO_ENABLED", "1"), ("CC", "gcc"), ("CXX", "g++")],
+        ..conda("go", "Go", &["go-nocgo"]) },
+    Tool { runtime: Some("paasmaker.runtime.java"), default_series: Some("25"),
+        support: &[("8", 2030, 12), ("11", 2027, 10), ("17", 2027, 10), ("21", 2029, 12), ("25", 2031, 9)],
+        variables: &[("JAVA_HOME", "{}/lib/jvm")],
+        ..conda("java", "Java", &["openjdk"]) },
+    Tool { program: "mvn", default_series: Some("3"), is_for_builds: true, ..conda("maven", "Maven", &["maven"]) },
+    Tool { is_for_builds: true, ..conda("gradle", "Gradle", &["gradle"]) },
+    Tool { program: "cargo", series_length: 2, is_for_builds: true, ..conda("rust", "Rust", &["rust"]) },
+    // Every Elixir since 1.17 supports this Erlang.
+    Tool { program: "mix", series_length: 2, ..conda("elixir", "Elixir", &["elixir", "erlang 27.*"]) },
+    Tool { default_series: Some("10"), support: &[("8", 2026, 11), ("9", 2026, 11), ("10", 2028, 11)],
+        variables: &[("DOTNET_ROOT", "{}/lib/dotnet"), ("DOTNET_ROLL_FORWARD", "Major"), ("DOTNET_NOLOGO", "1"), ("DOTNET_LTTNG", "0")],
+        ..conda("dotnet", ".NET", &["dotnet"]) },
+    conda("deno", "Deno", &["deno"]),
+    Tool { series_length: 2, is_for_builds: true, ..conda("hugo", "Hugo", &["hugo"]) },
+    postgres(POSTGRES, "PostgreSQL", &["postgresql", "pgvector"]),
+    postgres(POSTGIS, "PostgreSQL with PostGIS", &["postgresql", "pgvector", "postgis"]),
+    npm("npm", "npm", &["npm"]),
+    // A process must never install packages when it starts, and no one is there to approve the scripts of packages.
+    Tool { variables: &[("pnpm_config_verify_deps_before_run", "false"), ("pnpm_config_strict_dep_builds", "false")],
+        ..npm("pnpm", "pnpm", &["pnpm"]) },
+    // Yarn's own way of finding packages works only for programs that it starts.
+    Tool { variables: &[("YARN_NODE_LINKER", "node-modules")], ..npm("yarn", "Yarn", &["yarn", "@yarnpkg/cli-dist"]) },
+    npm("bun", "Bun", &["bun"]),
+];
+
+impl Tool {
+    /// The tool with a name.
+    #[must_use]
+    pub fn find(name: &str) -> Option<&'static Self> {
+        TOOLS.iter().find(|tool| tool.name == name)
+    }
+
+    /// The tool that provides a runtime.
+    #[must_use]
+    pub fn of_runtime(plugin: &str) -> Option<&'static Self> {
+        TOOLS.iter().find(|tool| tool.runtime == Some(plugin))
+    }
+
+    /// Its place in [`TOOLS`].
+    #[must_use]
+    pub fn rank(name: &str) -> Option<usize> {
+        TOOLS.iter().position(|tool| tool.name == name)
+    }
+
+    /// The series of a version.
+    #[must_use]
+    pub fn series<'a>(&self, version: &'a [u32]) -> &'a [u32] {
+        version.get(..self.series_length).unwrap_or(version)
+    }
+
+    /// True if a version is within a range, as the tool's own package manager reads it.
+    #[must_use]
+    pub fn allows(&self, wanted: &str, version: &[u32]) -> bool {
+        let tilde = if self.name == "php" {
+            Tilde::LastMayGrow
+        } else {
+            Tilde::SameMinor
+        };
+        range::allows(wanted, tilde, version)
+    }
+
+    /// True if a version no longer gets fixes. Series that are newer than the table count as supported.
+    #[must_use]
+    pub fn has_ended(&self, version: &[u32], now: Timestamp) -> bool {
+        let series = self.series(version);
+        let mut later = self
+            .support
+            .iter()
+            .filter(|(known, ..)| range::numbers(known).as_slice() >= series);
+        later.next().is_some_and(|(known, year, month)| {
+            let end = date(*year, *month, 1)
+                .last_of_month()
+                .to_zoned(TimeZone::UTC);
+            let has_passed = end
+                .is_ok_and(|end| i128::from(end.timestamp().as_millisecond()) < i128::from(now.0));
+            range::numbers(known) != series || has_passed
+        })
+    }
+}
