@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use common::application::Limits;
 use common::id::NodeId;
+use common::secret::Secret;
 use common::time::Span;
 use pacemaker_client::Client;
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,51 @@ pub struct SandboxSettings {
     pub host_directories: Vec<HostDirectory>,
     /// Paths that no application sees, even below these directories.
     pub hidden: Vec<PathBuf>,
+    /// The place from which builds fetch toolchains.
+    pub toolchains: ToolchainChannel,
+}
+
+/// The place from which builds fetch toolchains.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum ToolchainChannel {
+    /// conda-forge itself.
+    #[default]
+    CondaForge,
+    /// The URL of a mirror of conda-forge, which may contain a password.
+    Mirror(Secret),
+    /// None: the node only mounts the toolchains that others have fetched.
+    Off,
+}
+
+impl ToolchainChannel {
+    const CONDA_FORGE: &str = "conda-forge";
+    const OFF: &str = "off";
+}
+
+impl TryFrom<String> for ToolchainChannel {
+    type Error = Error;
+
+    fn try_from(text: String) -> Result<Self, Error> {
+        match text.to_ascii_lowercase().as_str() {
+            Self::CONDA_FORGE => Ok(Self::CondaForge),
+            Self::OFF => Ok(Self::Off),
+            url if url.starts_with("https://") || url.starts_with("http://") => {
+                Ok(Self::Mirror(Secret::new(text)))
+            }
+            _ => Err(Error::ToolchainChannel),
+        }
+    }
+}
+
+impl From<ToolchainChannel> for String {
+    fn from(channel: ToolchainChannel) -> Self {
+        match channel {
+            ToolchainChannel::CondaForge => ToolchainChannel::CONDA_FORGE.to_owned(),
+            ToolchainChannel::Mirror(url) => url.reveal().to_owned(),
+            ToolchainChannel::Off => ToolchainChannel::OFF.to_owned(),
+        }
+    }
 }
 
 /// Whether to isolate applications.
@@ -83,6 +129,7 @@ impl Default for SandboxSettings {
             },
             host_directories: Vec::new(),
             hidden: Vec::new(),
+            toolchains: ToolchainChannel::default(),
         }
     }
 }
@@ -147,6 +194,9 @@ pub enum Error {
     /// The TTL is so short that one late report would stop applications.
     #[error("the node's TTL of {0} is below one second")]
     NodeTtl(Span),
+    /// The setting `toolchains` names no channel.
+    #[error("expected `conda-forge`, the URL of a mirror of it, or `off`")]
+    ToolchainChannel,
 }
 
 impl Config {

@@ -4,6 +4,7 @@
 mod instance_logs;
 mod pages;
 mod software;
+mod tools;
 mod wake;
 mod written_files;
 
@@ -58,6 +59,7 @@ pub(crate) fn routes(
         .with_state(Arc::new(runs))
         .merge(instance_logs::routes(executor.directories.clone()))
         .merge(software::routes())
+        .merge(tools::routes(executor.clone()))
         .merge(pages::routes(executor.clone()))
         .merge(written_files::routes(executor.directories.clone()))
         .route_layer(from_fn_with_state(gate, authorize));

@@ -35,6 +35,7 @@ mod packages;
 pub mod process;
 pub mod runtimes;
 pub mod sandbox;
+mod toolchains;
 
 mod failure;
 mod http;

@@ -21,17 +21,21 @@ mod static_files;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use common::application::image::Capability;
 use common::application::{Program, RuntimeSpec};
 use common::assignment::AssignedInstance;
 use common::fetched_language::{self, FETCHED, FetchableLanguage};
 use common::id::PluginName;
 use common::instance::{Failure, FailureCode};
 use common::manifest::runtime::{IMAGE, LATEST, NODE, PYTHON};
+use common::toolchain::Tool;
 
+use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::{failure, failure_of};
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::COMMANDS;
 
+pub(crate) use installed::record_missing_sandboxes;
 pub use installed::search_again;
 pub use language::{Installed, Language, Version};
 pub(crate) use managed::SERVER_PREFIX;
@@ -127,16 +131,17 @@ impl Start<'_> {
 }
 
 /// A runtime in the version that a manifest requests.
-pub(crate) struct NodeRuntime {
+pub(crate) struct NodeRuntime<'a> {
+    spec: &'a RuntimeSpec,
     runtime: &'static dyn Runtime,
     language: Option<(&'static Language, Installed)>,
     /// The language instead, if it is in the package.
-    fetched: Option<(&'static Language, &'static FetchableLanguage)>,
+    fetched: Option<&'static FetchableLanguage>,
 }
 
-impl NodeRuntime {
-    /// Chooses the newest matching version on this node.
-    pub(crate) fn of(spec: &RuntimeSpec) -> Result<Self, Failure> {
+impl<'a> NodeRuntime<'a> {
+    /// Chooses the newest matching version on this node, unless a toolchain provides it.
+    pub(crate) fn of(spec: &'a RuntimeSpec) -> Result<Self, Failure> {
         let plugin = spec.plugin.as_str();
         let Some(runtime) = runtimes().find(|runtime| runtime.name() == plugin) else {
             let text =
@@ -145,11 +150,11 @@ impl NodeRuntime {
         };
         let language = match runtime.versions() {
             Versions::Own(_) => None,
-            Versions::Installed(language)
-                if spec.version == FETCHED && fetchable(plugin).is_some() =>
-            {
-                let fetched = fetchable(plugin).map(|fetched| (language, fetched));
+            Versions::Installed(_) if spec.has_own_language() => None,
+            Versions::Installed(_) if spec.version == FETCHED && fetchable(plugin).is_some() => {
+                let fetched = fetchable(plugin);
                 return Ok(Self {
+                    spec,
                     runtime,
                     language: None,
                     fetched,
@@ -165,6 +170,7 @@ impl NodeRuntime {
             }
         };
         Ok(Self {
+            spec,
             runtime,
             language,
             fetched: None,
@@ -178,15 +184,33 @@ impl NodeRuntime {
         directory: &WorkDirectory,
         has_sandbox: bool,
     ) -> Result<(), Failure> {
+        self.add_language(environment, directory, has_sandbox)?;
+        add_toolchains(self.spec, environment, has_sandbox)?;
+        if let Versions::Installed(language) = self.runtime.versions() {
+            // Programs that the application has installed itself take precedence.
+            let home = environment.get("HOME").cloned().unwrap_or_default();
+            let path = environment.entry("PATH".to_owned()).or_default();
+            *path = format!("{home}/{}:{path}", language.local_bin);
+        }
+        Ok(())
+    }
+
+    /// Adds the language of the node, or the one in the package.
+    fn add_language(
+        &self,
+        environment: &mut BTreeMap<String, String>,
+        directory: &WorkDirectory,
+        has_sandbox: bool,
+    ) -> Result<(), Failure> {
         let home = environment.get("HOME").cloned().unwrap_or_default();
-        if let Some((language, fetched)) = self.fetched {
+        if let Some(fetched) = self.fetched {
             if fetched.plugin == PYTHON && !has_sandbox {
                 let text = "a fetched Python needs a sandbox, which this node lacks: install that version there";
                 return Err(failure(FailureCode::Unsupported, text));
             }
             let root = format!("{home}/{}/{}", fetched_language::DIRECTORY, fetched.name);
             let path = environment.entry("PATH".to_owned()).or_default();
-            *path = format!("{home}/{}:{root}/bin:{path}", language.local_bin);
+            *path = format!("{root}/bin:{path}");
             if fetched.plugin == NODE {
                 // Native modules need the headers of this version.
                 environment
@@ -219,19 +243,54 @@ impl NodeRuntime {
                 let text = format!("could not set up the runtime's commands: {error}");
                 failure(FailureCode::Disk, text)
             })?;
-        // Programs that the application has installed itself take precedence.
-        *path = format!("{home}/{}:{path}", language.local_bin);
         Ok(())
     }
 
     /// The program to execute and its arguments.
     pub(crate) fn arguments(&self, start: &Start<'_>) -> Result<Vec<String>, Failure> {
-        let program = self
+        let installed = self
             .language
             .as_ref()
-            .map(|(_, installed)| &*installed.program);
-        self.runtime.arguments(start, program)
+            .map(|(_, installed)| installed.program.clone());
+        let program = installed.or_else(|| {
+            self.spec.toolchains().find_map(|toolchain| {
+                let tool = Tool::find(&toolchain.name)
+                    .filter(|tool| tool.runtime == Some(self.runtime.name()))?;
+                Some(
+                    Path::new(&toolchain.directory())
+                        .join("bin")
+                        .join(tool.program),
+                )
+            })
+        });
+        self.runtime.arguments(start, program.as_deref())
     }
+}
+
+/// Puts the programs of a runtime's toolchains first in the `PATH`, and adds their variables unless they are set.
+pub(crate) fn add_toolchains(
+    runtime: &RuntimeSpec,
+    environment: &mut BTreeMap<String, String>,
+    has_sandbox: bool,
+) -> Result<(), Failure> {
+    for toolchain in runtime.toolchains() {
+        if !has_sandbox {
+            let text = "toolchains need a sandbox, which this node lacks: `pm node show` says why";
+            return Err(failure(FailureCode::Unsupported, text));
+        }
+        let directory = toolchain.directory();
+        let path = environment.entry("PATH".to_owned()).or_default();
+        *path = format!("{directory}/bin:{path}");
+        for (name, value) in Tool::find(&toolchain.name)
+            .into_iter()
+            .flat_map(|tool| tool.variables)
+        {
+            environment
+                .entry((*name).to_owned())
+                .or_insert_with(|| value.replace("{}", &directory));
+        }
+    }
+    Ok(())
 }
 
 /// Adds a command `python` if the machine has only `python3`, because many programs still use the old name. It comes
@@ -268,23 +327,33 @@ fn fetchable(plugin: &str) -> Option<&'static FetchableLanguage> {
 
 /// Defines the command that fetches a language, with the package managers of this node's newest Node.js and Python.
 pub(crate) fn fetch_command() -> String {
-    let newest = [NODE, PYTHON]
-        .into_iter()
-        .filter_map(|plugin| language::newest(&installed::versions(plugin), LATEST).cloned());
-    let directories: Vec<String> = newest
-        .filter_map(|installed| {
-            installed
-                .program
-                .parent()?
-                .to_str()
-                .map(common::launch::quoted)
-        })
-        .collect();
+    let directories = package_manager_directories()
+        .map(|directory| common::launch::quoted(&directory.to_string_lossy()));
+    let directories: Vec<String> = directories.collect();
     format!(
         "PATH={}:$PATH\n{}",
         directories.join(":"),
         include_str!("runtimes/fetch.sh")
     )
+}
+
+/// The directories of this node's newest Node.js and Python.
+pub(crate) fn package_manager_directories() -> impl Iterator<Item = PathBuf> {
+    let programs = [NODE, PYTHON].into_iter().filter_map(newest_program);
+    programs.filter_map(|program| Some(program.parent()?.to_owned()))
+}
+
+/// The program of a runtime's newest version on this node.
+pub(crate) fn newest_program(plugin: &str) -> Option<PathBuf> {
+    language::newest(&installed::versions(plugin), LATEST)
+        .map(|installed| installed.program.clone())
+}
+
+/// The versions of a runtime on this node.
+pub(crate) fn installed_versions(plugin: &str) -> impl Iterator<Item = Vec<u32>> {
+    installed::versions(plugin)
+        .into_iter()
+        .map(|installed| installed.version.into())
 }
 
 /// The programs of all installed versions on this node.
@@ -295,7 +364,7 @@ pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
 
 /// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
 #[must_use]
-pub fn offered(isolation: crate::config::Isolation) -> BTreeMap<PluginName, Vec<String>> {
+pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
     let offered = runtimes().map(|runtime| {
         let installed = installed::versions(runtime.name());
         let mut versions = match runtime.versions() {
@@ -306,9 +375,10 @@ pub fn offered(isolation: crate::config::Isolation) -> BTreeMap<PluginName, Vec<
         versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
             versions.extend(
-                crate::packages::image::abilities(isolation)
+                crate::packages::image::abilities(settings.isolation)
                     .map(|ability| ability.version().to_owned()),
             );
+            versions.extend(toolchain_abilities(settings).map(str::to_owned));
         }
         let name = PluginName::parse(runtime.name());
         (name.expect("our own names keep the rule"), versions)
@@ -316,6 +386,19 @@ pub fn offered(isolation: crate::config::Isolation) -> BTreeMap<PluginName, Vec<
     offered
         .filter(|(_, versions)| !versions.is_empty())
         .collect()
+}
+
+/// The architecture of the toolchains that this node can mount, and whether it fetches them.
+fn toolchain_abilities(settings: &SandboxSettings) -> impl Iterator<Item = &'static str> {
+    let can_mount = settings.isolation != Isolation::None && installed::has_sandboxes();
+    // The installer is a library for Python.
+    let has_installer =
+        installed_versions(PYTHON).any(|version| version.as_slice() >= [3, 10].as_slice());
+    let can_fetch = can_mount && has_installer && settings.toolchains != ToolchainChannel::Off;
+    let architecture = can_mount.then_some(std::env::consts::ARCH);
+    architecture
+        .into_iter()
+        .chain(can_fetch.then(|| Capability::Toolchains.version()))
 }
 
 /// All runtimes of this release, with their version unless it depends on the node.
@@ -367,6 +450,7 @@ mod tests {
             program: prefix.path().join("bin/node"),
         };
         let runtime = NodeRuntime {
+            spec: &crate::samples::instance(1).runtime,
             runtime: &node::Node,
             language: Some((language, installed)),
             fetched: None,

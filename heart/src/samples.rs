@@ -63,6 +63,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
             program: Program::Command {
                 launch_command: "serve %(port)d".to_owned(),
             },
+            tools: Vec::new(),
         },
         startup: Vec::new(),
         env: BTreeMap::new(),
@@ -125,6 +126,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         keep: None,
         timeout: Span::seconds(60),
         is_clean: false,
+        tools: common::toolchain::OpenTools::default(),
     }
 }
 

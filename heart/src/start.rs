@@ -229,6 +229,7 @@ impl Observations {
             isolation: executor.planner.isolation(),
             firewall_failure: executor.firewall.failure(),
             assignments: self.assignments.clone(),
+            newer_tools: crate::toolchains::watch_updates(executor, self.assignments.clone()),
             log_drains: watch::Sender::default(),
         }
     }

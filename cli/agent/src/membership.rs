@@ -71,12 +71,14 @@ impl Membership {
     /// Adds new programs to the description of a node with a heart.
     pub(crate) async fn follow_programs(
         self,
-        isolation: heart::config::Isolation,
+        settings: heart::config::SandboxSettings,
     ) -> Result<(), Infallible> {
         let mut known = self.description.borrow().runtimes.clone();
         while let Some(found) = self
             .shutdown
-            .run_until_cancelled(crate::programs::next_change(&known, isolation))
+            .run_until_cancelled(crate::programs::next_change(&known, || {
+                heart::runtimes::offered(&settings)
+            }))
             .await
         {
             self.description

@@ -288,7 +288,7 @@ impl Start<'_> {
                 tokio::spawn(
                     membership
                         .clone()
-                        .follow_programs(self.plan.sandboxes.isolation),
+                        .follow_programs(self.plan.sandboxes.clone()),
                 ),
             );
         }

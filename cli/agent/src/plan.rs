@@ -158,7 +158,7 @@ impl NodePlan {
             zone: self.zone.clone(),
             builds: self.builds,
             runtimes: if has_heart {
-                heart::runtimes::offered(self.sandboxes.isolation)
+                heart::runtimes::offered(&self.sandboxes)
             } else {
                 BTreeMap::new()
             },

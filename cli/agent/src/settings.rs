@@ -91,6 +91,9 @@ pub struct NodeSettings {
     /// Directories of the machine that all applications can access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_directories: Option<Vec<HostDirectory>>,
+    /// The place from which builds fetch toolchains; by default conda-forge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub toolchains: Option<heart::config::ToolchainChannel>,
 }
 
 // Omits the join token.
@@ -127,6 +130,7 @@ impl NodeSettings {
             application_users: self.application_users.or(other.application_users),
             default_limits: self.default_limits.or(other.default_limits),
             host_directories: self.host_directories.or(other.host_directories),
+            toolchains: self.toolchains.or(other.toolchains),
         }
     }
 
@@ -147,6 +151,7 @@ impl NodeSettings {
                 .or(defaults.limits),
             host_directories: directories.map(|directory| directory.0.clone()).collect(),
             hidden,
+            toolchains: self.toolchains.clone().unwrap_or_default(),
         }
     }
 }

@@ -11,6 +11,7 @@ use std::process::{Child, Command};
 
 use common::api::backups::TestDepth;
 use common::manifest::service::{DatabaseKind, staging_database};
+use common::toolchain::{DIRECTORY, PROGRAMS_CREDENTIAL};
 use serde_json::{Map, Value};
 
 use super::{ClientTask, failed};
@@ -107,9 +108,25 @@ impl Database {
         }
     }
 
+    /// The `PATH` with the programs that match the server, and without those for the application's other servers.
+    fn search_path(&self) -> String {
+        let (own, path) = (
+            self.text(PROGRAMS_CREDENTIAL),
+            std::env::var("PATH").unwrap_or_default(),
+        );
+        let others = path
+            .split(':')
+            .filter(|directory| !directory.starts_with(DIRECTORY));
+        let all: Vec<&str> = std::iter::once(own.as_str())
+            .chain(others)
+            .filter(|directory| !directory.is_empty())
+            .collect();
+        all.join(":")
+    }
+
     pub(super) fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(words[0]);
-        command.args(&words[1..]);
+        command.args(&words[1..]).env("PATH", self.search_path());
         let client = &self.kind.client;
         for (variable, credential) in client.variables {
             command.env(variable, self.text(credential));

@@ -1,8 +1,8 @@
 //! Builds: the `prepare` commands turn a source into a package.
 //!
 //! ```text
-//! fetch ─► copy ─► apt ─► commands ─► images ─► pack ─► upload ─► Succeeded
-//!                            └─ output ─► job log
+//! fetch ─► copy ─► tools ─► apt ─► commands ─► images ─► pack ─► upload ─► Succeeded
+//!                                     └─ output ─► job log
 //! ```
 //! A build has its own directory, which is removed when it ends. Repeating a build is harmless, so a heart that
 //! restarts starts its builds over. A build reports its state with [`Event::BuildChanged`], and never touches an
@@ -15,6 +15,7 @@ mod images;
 mod output;
 mod pull;
 mod release;
+mod tools;
 mod virtual_environments;
 
 use std::path::PathBuf;
@@ -127,6 +128,8 @@ impl Shared {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
         }
+        let (assigned, _toolchains) =
+            &Box::pin(self.add_toolchains(assigned, directory, cancelled)).await?;
         self.install_packages(assigned, directory, cancelled)
             .await?;
         let mut logged = self
@@ -345,6 +348,7 @@ impl Shared {
             cache.show(&mut environment, home.is_some());
         }
         let others = shared_directories::mounts(shared).chain(cache.iter().map(Cache::mounts));
+        let others = others.chain(self.toolchain_mounts(assigned.runtime.as_ref()));
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,

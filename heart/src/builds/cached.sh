@@ -7,9 +7,10 @@ cached() {
         return 2
     fi
     shift
-    # The programs of the runtime stand for its version.
+    # The programs of the runtime stand for its version, and so do the names of toolchains.
     key=$({
         printf '%s\0' "$directory" "$@"
+        ls /run/paasmaker/tools 2> /dev/null || true
         cat -- "${files[@]}" /run/paasmaker/bin/* "$HOME"/.runtimes/*/.version 2> /dev/null || true
     } | sha256sum)
     kept="${XDG_CACHE_HOME%/}/kept/${directory//\//,}"

@@ -50,6 +50,8 @@ pub(crate) struct Reporter {
     pub(crate) firewall_failure: watch::Receiver<Option<String>>,
     /// Names the managed servers whose programs are watched.
     pub(crate) assignments: Assignments,
+    /// The newer patch releases of the toolchains in use.
+    pub(crate) newer_tools: watch::Receiver<Vec<common::assignment::NewerTool>>,
     /// The status of each log drain, which the task of the drains updates.
     pub(crate) log_drains: watch::Sender<DrainStatuses>,
 }
@@ -114,6 +116,7 @@ impl Reporter {
                     load: load::read(self.context.directories.root()),
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing.borrow().clone(),
+                    newer_tools: self.newer_tools.borrow().clone(),
                     log_drains: self.log_drains.borrow().clone(),
                     protocol: ProtocolVersion::CURRENT,
                 }),

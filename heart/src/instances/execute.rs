@@ -18,10 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use common::assignment::Subject;
 use common::id::InstanceId;
 use common::instance::Failure;
+use common::toolchain::Toolchain;
 use pacemaker_client::Client;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
@@ -34,7 +36,7 @@ use super::keep::KeepLocks;
 use super::local::Event;
 use super::sandbox_planner::SandboxPlanner;
 use crate::builds::queue::BuildQueue;
-use crate::config::Config;
+use crate::config::{Config, ToolchainChannel};
 use crate::crash_point::Crash;
 use crate::firewall::Firewall;
 use crate::instances::health::page::Servers;
@@ -96,6 +98,9 @@ pub(crate) struct Shared {
     spawns: Semaphore,
     removals: Semaphore,
     pub(crate) builds: BuildQueue,
+    pub(crate) toolchain_channel: ToolchainChannel,
+    /// The toolchains that this heart has fetched, and when. It is locked while a script uses the cache that all share.
+    pub(crate) fetched_toolchains: tokio::sync::Mutex<Vec<(Instant, Toolchain)>>,
 }
 
 impl std::ops::Deref for Executor {
@@ -145,6 +150,8 @@ impl Executor {
             spawns: Semaphore::new(SPAWNS_MAX),
             removals: Semaphore::new(REMOVALS_MAX),
             builds: BuildQueue::new(config.max_builds),
+            toolchain_channel: config.sandboxes.toolchains.clone(),
+            fetched_toolchains: tokio::sync::Mutex::default(),
         };
         (Self(Arc::new(shared)), receiver)
     }

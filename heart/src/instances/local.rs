@@ -23,6 +23,7 @@ use common::assignment::{AssignedInstance, BuildState, PackageReference};
 use common::id::{ApplicationId, InstanceId, JobId};
 use common::instance::{Failure, FailureCode};
 use common::time::Span;
+use common::toolchain::ToolSpec;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::clock::Moment;
@@ -206,6 +207,8 @@ pub struct LocalBuild {
     pub is_release: bool,
     /// Its state.
     pub state: BuildState,
+    /// The tools that it has chosen so far.
+    pub tools: Vec<ToolSpec>,
     /// True once it has been canceled.
     pub is_aborted: bool,
 }

@@ -119,6 +119,9 @@ async fn run_command(
 ) -> Result<RunEnd, Failure> {
     let (mut assigned, terminal) = (run.assigned, run.terminal);
     let (beside, is_delegated) = (run.beside, run.is_delegated);
+    let _toolchains = executor
+        .hold_toolchains(Some(&assigned.runtime), cancelled)
+        .await?;
     if is_delegated {
         executor.make_empty_directory(&assigned).await?;
     } else if beside.is_none() {

@@ -190,6 +190,7 @@ impl NodeProbe<'_> {
             return Err(reason);
         }
         planner.limitations.push(describe_exposure(&reason));
+        crate::runtimes::record_missing_sandboxes();
         Ok(planner)
     }
 

@@ -45,6 +45,7 @@ impl Snapshot {
                     job: *job,
                     is_release: build.is_release,
                     state: build.state.clone(),
+                    tools: build.tools.clone(),
                 })
                 .collect(),
         }

@@ -189,6 +189,7 @@ impl MainLoop {
             | Event::HealthChanged { .. }
             | Event::CheckFailed { .. }
             | Event::Outgrown { .. }
+            | Event::ToolChosen { .. }
             | Event::BuildChanged { .. } => {}
         }
         self.local.apply(event, now);
@@ -401,16 +402,18 @@ impl MainLoop {
             .filter(|(_, instance)| instance.entry.is_laid_out && !instance.entry.is_synced)
             .map(|(id, _)| *id)
             .collect();
-        let needed: BTreeSet<Digest> = assignment
+        let toolchains = assignment
             .instances
             .iter()
-            .map(|assigned| assigned.package.digest.clone())
-            .chain(
-                assignment
-                    .builds
-                    .iter()
-                    .map(|build| build.source.digest.clone()),
-            )
+            .flat_map(|assigned| assigned.runtime.toolchains());
+        let packages = assignment
+            .instances
+            .iter()
+            .map(|assigned| &assigned.package);
+        let needed: BTreeSet<Digest> = packages
+            .chain(toolchains.map(|toolchain| &toolchain.package))
+            .chain(assignment.builds.iter().map(|build| &build.source))
+            .map(|package| package.digest.clone())
             .collect();
         self.executor
             .begin_housekeeping(instances, needed, assignment);

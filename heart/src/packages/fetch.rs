@@ -87,7 +87,7 @@ pub(crate) struct Lease {
 impl Lease {
     /// The unpacked tree.
     pub(crate) fn tree(&self) -> PathBuf {
-        self.packages.directories.package(&self.digest).join("tree")
+        self.packages.tree(&self.digest)
     }
 
     /// Puts the files that a process of this runtime sees at `target`: those of its image, or else a copy of the tree.
@@ -239,6 +239,11 @@ impl Packages {
                 Ok(None) | Err(_) => Err(aborted()),
             },
         }
+    }
+
+    /// The directory in which a package is unpacked.
+    pub(crate) fn tree(&self, digest: &Digest) -> PathBuf {
+        self.directories.package(digest).join("tree")
     }
 
     /// Waits until all fetches have ended, which is soon after the heart shuts down.

@@ -152,7 +152,8 @@ pub(crate) fn secrets_of(assigned: &AssignedInstance) -> Secrets {
     Secrets::part(&mut environment, &assigned.secrets)
 }
 
-fn base(application: &BTreeMap<String, String>, paths: &ProcessPaths) -> BTreeMap<String, String> {
+/// The variables of a plain machine.
+pub(crate) fn machine(paths: &ProcessPaths) -> BTreeMap<String, String> {
     let mut environment = BTreeMap::from([
         ("PATH".to_owned(), PATH.to_owned()),
         ("LANG".to_owned(), LANG.to_owned()),
@@ -170,6 +171,11 @@ fn base(application: &BTreeMap<String, String>, paths: &ProcessPaths) -> BTreeMa
                 .map(|file| (name.to_owned(), file.to_owned())),
         );
     }
+    environment
+}
+
+fn base(application: &BTreeMap<String, String>, paths: &ProcessPaths) -> BTreeMap<String, String> {
+    let mut environment = machine(paths);
     let allowed = application
         .iter()
         .filter(|(name, _)| !RESERVED.contains(&name.as_str()));

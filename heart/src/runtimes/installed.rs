@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
@@ -17,6 +18,9 @@ const PACKAGE_DATABASES: [&str; 2] = ["/var/lib/dpkg/status", "/var/lib/rpm/rpmd
 
 /// The machine is searched on first use.
 static KNOWN: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::run()));
+
+/// False once the heart has found that it cannot build sandboxes.
+static HAS_SANDBOXES: AtomicBool = AtomicBool::new(true);
 
 struct Search {
     /// The times of the directories before the search.
@@ -60,6 +64,17 @@ pub fn search_again() -> bool {
     }
     *KNOWN.lock() = search;
     true
+}
+
+/// False if toolchains cannot be mounted here.
+pub(super) fn has_sandboxes() -> bool {
+    HAS_SANDBOXES.load(Ordering::Relaxed)
+}
+
+/// Makes the agent describe its node again. Its first description is older than the heart's test of sandboxes.
+pub(crate) fn record_missing_sandboxes() {
+    HAS_SANDBOXES.store(false, Ordering::Relaxed);
+    KNOWN.lock().modified.clear();
 }
 
 fn languages() -> impl Iterator<Item = (&'static str, &'static Language)> {

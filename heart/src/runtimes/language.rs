@@ -30,6 +30,8 @@ pub struct Language {
     pub local_bin: &'static str,
     /// The argument that makes the program print its version.
     pub version_flag: &'static str,
+    /// The oldest version that works.
+    pub oldest: &'static [u32],
     /// True if this program is useless because another one, which it needs, is missing.
     pub is_incomplete: fn(&Path) -> bool,
 }
@@ -43,6 +45,7 @@ impl Language {
         commands: &[],
         local_bin: "bin",
         version_flag: "--version",
+        oldest: &[],
         is_incomplete: |_| false,
     };
 }
@@ -90,6 +93,12 @@ impl Version {
     /// What a manifest may request: `3`, `3.11` and `3.11.7`.
     fn prefixes(&self) -> impl Iterator<Item = Self> {
         (1..=self.0.len()).map(|length| Self(self.0[..length].to_vec()))
+    }
+}
+
+impl From<Version> for Vec<u32> {
+    fn from(version: Version) -> Self {
+        version.0
     }
 }
 
@@ -144,7 +153,8 @@ impl Language {
         directories
     }
 
-    fn installed_in(&self, directories: &[PathBuf]) -> Vec<Installed> {
+    /// The versions in these directories, oldest first.
+    pub(super) fn installed_in(&self, directories: &[PathBuf]) -> Vec<Installed> {
         let mut programs = Vec::new();
         for program in directories.iter().flat_map(|path| self.programs(path)) {
             if !programs.contains(&program) {
@@ -160,6 +170,7 @@ impl Language {
         let mut found = BTreeMap::new();
         for (program, answer) in programs.into_iter().zip(answers) {
             if let Some(version) = version_in(&answer, &program, deadline)
+                && version.0.as_slice() >= self.oldest
                 && let Entry::Vacant(entry) = found.entry(version)
             {
                 entry.insert(program);
@@ -358,6 +369,18 @@ mod tests {
 
         assert_eq!(found, [program.clone(), program]);
         assert_eq!(language.programs(&path("absent")).count(), 0);
+    }
+
+    #[test]
+    fn version_that_is_too_old_is_not_offered() {
+        let tar = |oldest| Language {
+            program: "tar",
+            oldest,
+            ..Language::DEFAULT
+        };
+        let found = |oldest| tar(oldest).installed_in(&["/bin".into()]).len();
+
+        assert_eq!((found(&[1]), found(&[99])), (1, 0));
     }
 
     #[test]

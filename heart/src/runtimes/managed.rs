@@ -1,4 +1,4 @@
-//! Managed database servers, in the newest version on the node. Manifests cannot request them.
+//! Managed database servers, from a toolchain or in the newest version on the node. Manifests cannot request them.
 
 use std::path::Path;
 

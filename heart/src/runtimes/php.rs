@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use common::application::Program;
 use common::instance::{Failure, FailureCode};
 use common::manifest::runtime;
+use common::toolchain;
 
 use super::{Language, Runtime, Start, Versions, static_files};
 use crate::failure::failure;
@@ -53,7 +54,8 @@ fn find_fpm(php: &Path) -> Option<PathBuf> {
     let directory = php.parent()?;
     let directories = [directory.parent()?.join("sbin"), directory.to_owned()];
     let mut candidates = directories.iter().map(|dir| dir.join(&name));
-    candidates.find(|fpm| fpm.is_file())
+    // Toolchains are only visible in sandboxes.
+    candidates.find(|fpm| fpm.starts_with(toolchain::DIRECTORY) || fpm.is_file())
 }
 
 #[cfg(test)]

@@ -311,6 +311,7 @@ fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
         keep: None,
         timeout: Span::seconds(60),
         is_clean: false,
+        tools: common::toolchain::OpenTools::default(),
     }
 }
 

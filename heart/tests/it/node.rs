@@ -351,6 +351,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
             program: Program::Command {
                 launch_command: command.to_owned(),
             },
+            tools: Vec::new(),
         },
         startup: Vec::new(),
         env: BTreeMap::new(),

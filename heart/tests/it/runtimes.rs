@@ -94,7 +94,7 @@ async fn each_language_that_is_installed_runs_by_its_usual_name() {
 
 /// Two versions that this machine has, such as `3.9` and `3.13`, or the only one.
 fn oldest_and_newest(plugin: &str) -> Vec<String> {
-    let offered = heart::runtimes::offered(heart::config::Isolation::default());
+    let offered = heart::runtimes::offered(&heart::config::SandboxSettings::default());
     let versions = offered.get(&PluginName::parse(plugin).unwrap());
     let versions = versions.into_iter().flatten();
     let mut minor: Vec<String> = versions
@@ -113,6 +113,7 @@ fn environment(plugin: &str, version: &str) -> RuntimeSpec {
         plugin: PluginName::parse(plugin).unwrap(),
         version: version.to_owned(),
         program: Program::Environment,
+        tools: Vec::new(),
     }
 }
 
@@ -144,6 +145,7 @@ async fn build(
         keep: None,
         timeout: Span::seconds(60),
         is_clean: false,
+        tools: common::toolchain::OpenTools::default(),
     };
     node.pacemaker.assign_builds(vec![build]);
     let built = || match node.pacemaker.build(JobId(job))? {

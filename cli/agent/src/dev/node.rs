@@ -1,13 +1,16 @@
 //! Starts the three roles of a `pm dev`, in an order that keeps applications available.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use common::application::image::Capability;
 use common::digest::Digest;
 use common::id::NodeId;
+use common::id::PluginName;
+use common::manifest::runtime::IMAGE;
 use common::node::{NodeDescription, Role};
 use common::public_url::RouterPorts;
 use common::time::Span;
@@ -243,7 +246,7 @@ impl Start<'_> {
             api: format!("http://{}", self.api),
             tags: self.settings.tags.clone(),
             zone: self.settings.zone.clone(),
-            runtimes: heart::runtimes::offered(self.settings.sandboxes.isolation),
+            runtimes: offered(&self.settings.sandboxes),
             builds: common::node::BuildCapacity::default(),
         }
     }
@@ -251,14 +254,15 @@ impl Start<'_> {
     /// Registers the node again when it has new programs, or as soon as a full disk has space.
     fn keep_registered(&mut self, registered: Option<NodeId>) {
         let (client, mut description) = (self.client.clone(), self.description());
-        let isolation = self.settings.sandboxes.isolation;
+        let settings = self.settings.sandboxes.clone();
         let registering = async move {
             let (mut interval, mut is_current) =
                 (host::ticker(REGISTER_LATER_INTERVAL), registered.is_some());
             loop {
                 if is_current {
                     description.runtimes =
-                        crate::programs::next_change(&description.runtimes, isolation).await;
+                        crate::programs::next_change(&description.runtimes, || offered(&settings))
+                            .await;
                 }
                 interval.tick().await;
                 is_current = client.register_node(&description).await.is_ok();
@@ -308,4 +312,14 @@ fn is_storage_full(error: &pacemaker_client::Error) -> bool {
     error
         .problem()
         .is_some_and(|problem| problem.code == STORAGE_FULL)
+}
+
+/// The runtimes of this machine. On a developer's own machine, its tools are preferred while they are supported.
+fn offered(settings: &heart::config::SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
+    let mut runtimes = heart::runtimes::offered(settings);
+    let abilities = runtimes
+        .iter_mut()
+        .filter(|(plugin, _)| plugin.as_str() == IMAGE);
+    abilities.for_each(|(_, versions)| versions.push(Capability::OwnTools.version().to_owned()));
+    runtimes
 }

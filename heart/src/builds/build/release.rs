@@ -36,6 +36,9 @@ impl Shared {
         }
         let directory = self.directories.build(assigned.job);
         let outcome = async {
+            let _toolchains = self
+                .hold_toolchains(assigned.runtime.as_ref(), cancelled)
+                .await?;
             self.copy_source(assigned, &directory, cancelled).await?;
             let path = record.clone();
             let started = blocking_with(move || {

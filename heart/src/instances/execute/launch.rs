@@ -198,6 +198,9 @@ impl Shared {
             self.wait_for_peers(assigned.id, network, &launch.cancelled)
                 .await?;
         }
+        let _toolchains = self
+            .hold_toolchains(Some(&assigned.runtime), &launch.cancelled)
+            .await?;
         let subdirectory = launch.directory().map(str::to_owned);
         let mut prepared = self.prepare(&launch)?;
         self.add_container(&launch, &mut prepared).await?;
@@ -285,7 +288,8 @@ impl Shared {
         let others = cache
             .iter()
             .map(Cache::mounts)
-            .chain(launch.shared_mounts());
+            .chain(launch.shared_mounts())
+            .chain(self.toolchain_mounts(Some(&assigned.runtime)));
         let mut limits = self.planner.limits(assigned.limits);
         // A backup copies databases to `/tmp`.
         limits.disk = limits.disk.filter(|_| !launch.is_client());
@@ -375,7 +379,7 @@ impl Shared {
     fn arguments(
         &self,
         launch: &Launch,
-        runtime: &NodeRuntime,
+        runtime: &NodeRuntime<'_>,
         port: Option<u16>,
     ) -> Result<Vec<String>, Failure> {
         let assigned = &launch.assigned;

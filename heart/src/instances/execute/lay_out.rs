@@ -52,6 +52,9 @@ impl Executor {
         assigned: &AssignedInstance,
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
+        // The assignment keeps them on this node from here on.
+        self.hold_toolchains(Some(&assigned.runtime), cancelled)
+            .await?;
         if assigned.package.is_empty() {
             return self.make_empty_directory(assigned).await;
         }

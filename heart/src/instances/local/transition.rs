@@ -5,6 +5,7 @@ use common::assignment::{AssignedInstance, Assignment, BuildState};
 use common::id::{InstanceId, JobId};
 use common::instance::{Failure, FailureCode, InstanceGoal};
 use common::time::Span;
+use common::toolchain::ToolSpec;
 
 use super::{
     Condition, Entry, Local, LocalBuild, LocalInstance, PORT_TRIES, STABLE_AFTER, StopReason, Work,
@@ -96,6 +97,13 @@ pub enum Event {
         /// False if the removal must be repeated.
         is_gone: bool,
     },
+    /// A build has chosen the version of a tool.
+    ToolChosen {
+        /// The job of the build.
+        job: JobId,
+        /// The tool, with its toolchain unless the node's program is used.
+        tool: ToolSpec,
+    },
     /// A build changed its state.
     BuildChanged {
         /// The job of the build.
@@ -177,6 +185,11 @@ impl Local {
                 self.update_run(instance, run, |local| local.entry.has_succeeded = true);
             }
             Event::Removed { instance, is_gone } => self.removed(instance, is_gone, now),
+            Event::ToolChosen { job, tool } => {
+                if let Some(build) = self.builds.get_mut(&job) {
+                    build.tools.push(tool);
+                }
+            }
             Event::BuildChanged { job, state } => {
                 if let Some(build) = self.builds.get_mut(&job) {
                     build.state = state;
@@ -273,6 +286,7 @@ impl Local {
                 is_release,
                 state: BuildState::Running,
                 is_aborted: false,
+                tools: Vec::new(),
             },
         );
     }

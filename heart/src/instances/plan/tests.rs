@@ -258,6 +258,7 @@ fn builds_start_once_and_are_later_cancelled_or_forgotten() {
         is_release: false,
         state: BuildState::Running,
         is_aborted: false,
+        tools: Vec::new(),
     };
     local.builds.insert(job, build.clone());
     assert_eq!(plan(&assignment, &local, NOW), []);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::assignment::{AssignedInstance, Assignment, MissingProgram};
+use common::toolchain::range;
 use tokio::sync::watch;
 
 use super::{KINDS, postgres};
@@ -64,6 +65,12 @@ fn check(
     let data = directories.data(server).join(instance.directories.first()?);
     // Only PostgreSQL has such a directory, once it has started. The other servers run in any version.
     let major = postgres::major_of_data(&data.join(postgres::LIVE)).ok();
+    let mut toolchains = instance.runtime.toolchains();
+    if toolchains.any(|toolchain| {
+        major.is_none_or(|major| range::numbers(&toolchain.version).first() == Some(&major))
+    }) {
+        return None;
+    }
     let has_program = |installed: &[Installed]| {
         let is_usable = |one: &Installed| major.is_none_or(|major| one.version.major() == major);
         let mut usable = installed.iter().filter(|one| is_usable(one));

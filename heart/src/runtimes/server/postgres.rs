@@ -1,5 +1,6 @@
 //! PostgreSQL.
 
+use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -7,6 +8,7 @@ use std::process::Command;
 
 use common::manifest::service::ADMINISTRATOR;
 use common::replication::ICU_PREFIX;
+use common::toolchain::{self, MAJOR_VARIABLE};
 use host::{create_private, remove_if_present};
 use rcgen::{CertificateParams, KeyPair};
 use rustix::fs::{Mode, OFlags, open};
@@ -43,9 +45,13 @@ const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all s
 pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
     let created = settings.directory(LIVE, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
-        let newest = newest()?;
-        let mut init = initdb(&newest.program, data, settings)?;
-        if has_icu(&newest) {
+        let major = env::var(MAJOR_VARIABLE).unwrap_or_default();
+        let own = toolchains()
+            .into_iter()
+            .find(|found| found.version.major().to_string() == major);
+        let chosen = own.map_or_else(newest, Ok)?;
+        let mut init = initdb(&chosen.program, data, settings)?;
+        if has_icu(&chosen) {
             init.args(["--locale-provider=icu", "--icu-locale=und"]);
         }
         run(&mut init)
@@ -187,16 +193,45 @@ pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
     text.trim().parse().map_err(invalid)
 }
 
-/// The newest version on this machine.
+/// The newest version that is installed on this machine.
 pub(super) fn newest() -> io::Result<Installed> {
-    let newest = POSTGRES.programs.installed().pop();
+    let newest = installed().pop();
     newest.ok_or_else(|| io::Error::other("PostgreSQL is not installed on its machine"))
 }
 
-/// The program for data of a major version, because newer programs cannot read older data.
+/// The newest program that can copy data, which works for any older version.
+pub(super) fn base_backup_program() -> io::Result<PathBuf> {
+    let all = installed().into_iter().chain(toolchains());
+    let chosen = all
+        .max_by_key(|found| found.version.major())
+        .map_or_else(newest, Ok)?;
+    Ok(chosen.program.with_file_name("pg_basebackup"))
+}
+
+/// The versions that are installed on this machine, oldest first.
+fn installed() -> Vec<Installed> {
+    versions_in(|directory| !directory.starts_with(toolchain::DIRECTORY))
+}
+
+/// The versions in this sandbox's toolchains, oldest first.
+fn toolchains() -> Vec<Installed> {
+    versions_in(|directory| directory.starts_with(toolchain::DIRECTORY))
+}
+
+fn versions_in(is_searched: fn(&PathBuf) -> bool) -> Vec<Installed> {
+    let mut directories = POSTGRES.programs.directories();
+    directories.retain(is_searched);
+    POSTGRES.programs.installed_in(&directories)
+}
+
+/// The program for data of a major version, because newer programs cannot read older data. A toolchain takes precedence,
+/// so that the node's packages never change the build of a server that has one.
 pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
-    let mut installed = POSTGRES.programs.installed().into_iter().rev();
-    let found = installed.find(|installed| installed.version.major() == major);
+    let find = |all: Vec<Installed>| {
+        all.into_iter()
+            .rfind(|installed| installed.version.major() == major)
+    };
+    let found = find(toolchains()).or_else(|| find(installed()));
     found.map(|installed| installed.program).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::NotFound,

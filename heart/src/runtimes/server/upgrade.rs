@@ -34,7 +34,8 @@ pub(super) fn run(args: &[String]) -> io::Result<()> {
     let settings = ServerSettings::from_environment(PathBuf::new(), 0, true)?;
     let data = &settings.data;
     match (task.as_str(), &numbers.map_err(|_| usage())?[..]) {
-        ("check", []) => check(data),
+        ("check", []) => check(data, None),
+        ("check-to", [to]) => check(data, Some(major(to)?)),
         ("check", [number]) => check_undo(data, *number),
         ("upgrade", [number, to]) => upgrade(&settings, *number, major(to)?),
         ("undo", [number, to]) => undo(data, *number, major(to)?),
@@ -45,17 +46,27 @@ pub(super) fn run(args: &[String]) -> io::Result<()> {
 
 /// Prints the major versions before and after an upgrade, if it is possible. The server is still running, and must not
 /// be stopped if its programs are gone.
-fn check(data: &Path) -> io::Result<()> {
+fn check(data: &Path, requested: Option<u32>) -> io::Result<()> {
     let from = major_of_data(&data.join(LIVE))?;
     program_for(from).map_err(|error| {
         io::Error::other(format!(
             "{error}. An upgrade needs the old programs too. If the server still runs, make a backup now, and do not reboot"
         ))
     })?;
-    let to = newest()?.version.major();
+    let to = match requested {
+        // The server has already started with the new minor release.
+        Some(to) if to == from => return writeln!(io::stdout(), "{from} {to}"),
+        Some(to) if to < from => {
+            return Err(io::Error::other(format!(
+                "its data needs PostgreSQL {from} or later"
+            )));
+        }
+        Some(to) => program_for(to).map(|_| to)?,
+        None => newest()?.version.major(),
+    };
     if to <= from {
         return Err(io::Error::other(format!(
-            "PostgreSQL {from} is the newest version on its machine: install a newer one first"
+            "PostgreSQL {from} is the newest version on its machine: name a version to fetch with `--to`, or install a newer one first"
         )));
     }
     let needed = host::directory_size(&data.join(LIVE)).saturating_add(OVERHEAD_BYTES);

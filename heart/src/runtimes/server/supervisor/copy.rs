@@ -18,7 +18,7 @@ use super::member::{Member, log, standby_signal};
 use super::process::connection_to;
 use crate::machine::clock::BootTime;
 use crate::runtimes::server::PASSWORD;
-use crate::runtimes::server::postgres::{LIVE, newest, remove_partial_copies};
+use crate::runtimes::server::postgres::{LIVE, base_backup_program, remove_partial_copies};
 
 /// Kills a process group when it is dropped. `pg_basebackup` has a child that would outlive it.
 struct ProcessGroup(Option<Pid>);
@@ -53,8 +53,7 @@ pub(super) async fn replace_data(
         primary.node
     ));
     let copy = partial_name(member);
-    // The newest program can copy any older version.
-    let child = Command::new(newest()?.program.with_file_name("pg_basebackup"))
+    let child = Command::new(base_backup_program()?)
         .args([
             "--checkpoint=fast",
             "--no-manifest",

@@ -1,0 +1,270 @@
+//! Chooses the versions of a build's tools, and fetches those that the cluster does not have yet.
+
+use std::env::consts::ARCH;
+use std::time::Instant;
+
+use common::application::ShellScript;
+use common::assignment::AssignedBuild;
+use common::instance::{Failure, FailureCode};
+use common::toolchain::tools::Origin;
+use common::toolchain::{Tool, ToolSpec, Toolchain, range};
+use tokio_util::sync::CancellationToken;
+
+use super::{Scripts, aborted, pack};
+use crate::failure::failure;
+use crate::instances::execute::Shared;
+use crate::instances::local::Event;
+use crate::machine::clock::wall_clock;
+use crate::machine::directories::WorkDirectory;
+use crate::machine::tools::find_tool;
+use crate::packages::fetch::Lease;
+use crate::runtimes::{self, SERVER_PREFIX};
+use crate::toolchains::OriginScript;
+
+/// The number of series that a message names, the newest first.
+const NAMED_SERIES_MAX: usize = 8;
+
+/// The choice of one tool for a build.
+struct ToolChoice<'a> {
+    script: OriginScript<'a>,
+    request: &'a ToolSpec,
+    assigned: &'a AssignedBuild,
+    cancelled: &'a CancellationToken,
+}
+
+impl Shared {
+    /// Returns the build with toolchains for all its tools, which stay on this node while the leases exist.
+    pub(super) async fn add_toolchains(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<(AssignedBuild, Vec<Lease>), Failure> {
+        let (mut complete, started) = (assigned.clone(), Instant::now());
+        let mut leases = self
+            .hold_toolchains(complete.runtime.as_ref(), cancelled)
+            .await?;
+        for request in &assigned.tools.wanted {
+            let tool = Tool::find(&request.name).ok_or_else(|| {
+                failure(
+                    FailureCode::Unsupported,
+                    format!(
+                        "this node does not know the tool `{}`: upgrade its agent",
+                        request.name
+                    ),
+                )
+            })?;
+            let script = OriginScript {
+                heart: self,
+                tool,
+                subject: Some(&assigned.subject),
+                runtime: complete.runtime.as_ref(),
+                directory,
+            };
+            let choice = ToolChoice {
+                script,
+                request,
+                assigned,
+                cancelled,
+            };
+            let chosen = ToolSpec {
+                toolchain: choice.make(started).await?,
+                ..request.clone()
+            };
+            if let Some(runtime) = &mut complete.runtime {
+                runtime.pin_tools(std::slice::from_ref(&chosen));
+            }
+            self.send_event(Event::ToolChosen {
+                job: assigned.job,
+                tool: chosen,
+            })
+            .await;
+            leases.extend(
+                self.hold_toolchains(complete.runtime.as_ref(), cancelled)
+                    .await?,
+            );
+        }
+        Ok((complete, leases))
+    }
+}
+
+impl ToolChoice<'_> {
+    /// The best toolchain; none to use the node's own program. `started` is when the build got its assignment.
+    async fn make(&self, started: Instant) -> Result<Option<Toolchain>, Failure> {
+        let (tool, wanted) = (self.script.tool, &self.request.wanted);
+        let lock = self
+            .cancelled
+            .run_until_cancelled(self.script.heart.fetched_toolchains.lock());
+        let mut fetched = lock.await.ok_or_else(aborted)?;
+        // The assignment lacks what other builds have fetched since. Anything older may have been deleted.
+        let recent = fetched
+            .iter()
+            .filter(|(time, _)| *time > started)
+            .map(|(_, toolchain)| toolchain);
+        let stored = self.assigned.tools.stored.iter().chain(recent);
+        let stored: Vec<&Toolchain> = stored
+            .filter(|found| found.name == tool.name && found.architecture == ARCH)
+            .collect();
+
+        let listed = self
+            .run(None)
+            .await
+            .and_then(|()| self.script.listed_versions());
+        if self.cancelled.is_cancelled() {
+            return Err(aborted());
+        }
+        let mut available = listed.as_deref().unwrap_or_default().to_vec();
+        available.extend(
+            stored
+                .iter()
+                .map(|toolchain| range::numbers(&toolchain.version)),
+        );
+        let Some(numbers) = tool.choose(self.request, &available) else {
+            return self
+                .fall_back(listed.err(), &available)
+                .await
+                .map(|()| None);
+        };
+        let mut lines = tool.explain(wanted, numbers, wall_clock());
+        if listed.is_err() {
+            lines.push(format!(
+                "notice: could not look for a newer {}, so one that the cluster has is used",
+                tool.title
+            ));
+        }
+        self.print(lines).await?;
+
+        let version = range::dotted(numbers);
+        if let Some(found) = stored
+            .into_iter()
+            .find(|toolchain| toolchain.version == version)
+        {
+            return Ok(Some(found.clone()));
+        }
+        let toolchain = self.install(version).await?;
+        fetched.retain(|(_, old)| old.directory() != toolchain.directory());
+        fetched.push((Instant::now(), toolchain.clone()));
+        Ok(Some(toolchain))
+    }
+
+    /// Accepts the node's own program if it fits, and fails otherwise. `unlisted` says why the origin gave no answer.
+    async fn fall_back(
+        &self,
+        unlisted: Option<Failure>,
+        available: &[Vec<u32>],
+    ) -> Result<(), Failure> {
+        let (tool, wanted) = (self.script.tool, &self.request.wanted);
+        let reason = match &unlisted {
+            Some(failure) => format!("could not list its versions ({})", failure.message),
+            None => format!(
+                "there is no such version; there are {}",
+                describe_series(tool, available)
+            ),
+        };
+        let is_installed = match tool.runtime {
+            // The request of a new database has the default version, unless the nodes have the one that it names.
+            Some(plugin) if plugin.starts_with(SERVER_PREFIX) => {
+                runtimes::newest_program(plugin).is_some()
+            }
+            Some(plugin) => {
+                runtimes::installed_versions(plugin).any(|version| tool.allows(wanted, &version))
+            }
+            None => find_tool(tool.program).is_some() && tool.allows(wanted, &[0]),
+        };
+        let title = tool.title;
+        if self.request.is_optional && is_installed {
+            let cause = unlisted.map_or(
+                "no toolchain fits",
+                |_| "this node could not list its versions",
+            );
+            let notice = format!(
+                "notice: using the {title} of the nodes instead of a toolchain, because {cause}; `pm deploy --update-tools` tries again"
+            );
+            return self.print(vec![notice]).await;
+        }
+        let advice = match tool.origin {
+            Origin::Debian => ". `pm runtime add php` installs the PHP of the nodes' system",
+            _ if unlisted.is_none() => "",
+            Origin::CondaForge => {
+                ". Without a way out, `toolchains` in paasmaker.yml names a mirror"
+            }
+            Origin::Npm => ". Without a way out, `registry` in /etc/npmrc names a mirror",
+        };
+        let mut refusal = failure(
+            FailureCode::PrepareFailed,
+            format!("could not fetch {title} `{wanted}`: {reason}{advice}"),
+        );
+        refusal.output_tail = unlisted
+            .map(|failure| failure.output_tail)
+            .unwrap_or_default();
+        Err(refusal)
+    }
+
+    /// Installs a version, and stores it in the cluster.
+    async fn install(&self, version: String) -> Result<Toolchain, Failure> {
+        let (tool, heart) = (self.script.tool, self.script.heart);
+        self.run(Some(&version)).await.map_err(|mut failure| {
+            failure.message = format!(
+                "could not fetch {} {version}: {}",
+                tool.title, failure.message
+            );
+            failure
+        })?;
+        let file = self.script.prefix().with_extension("package");
+        let package = pack(self.script.prefix(), file.clone()).await?.reference;
+        let uploaded = self
+            .cancelled
+            .run_until_cancelled(heart.upload(&package, file));
+        uploaded.await.ok_or_else(aborted)??;
+        Ok(Toolchain {
+            name: tool.name.to_owned(),
+            version,
+            architecture: ARCH.to_owned(),
+            package,
+        })
+    }
+
+    /// Lists the versions, or installs one.
+    async fn run(&self, version: Option<&str>) -> Result<(), Failure> {
+        let commands = self.script.commands(version);
+        let scripts = self.script.scripts(&commands, version).await?;
+        let shown = self.script.heart.show(
+            self.assigned,
+            self.script.directory,
+            &scripts,
+            self.cancelled,
+        );
+        shown.await.map(drop)
+    }
+
+    /// Adds lines to the log of the build.
+    async fn print(&self, lines: Vec<String>) -> Result<(), Failure> {
+        let (heart, directory) = (self.script.heart, self.script.directory);
+        let commands = ShellScript {
+            commands: vec![r#"printf '%s\n' "$@""#.to_owned()],
+        };
+        let scripts = Scripts {
+            arguments: lines,
+            ..self.script.scripts(&commands, None).await?
+        };
+        heart
+            .show(self.assigned, directory, &scripts, self.cancelled)
+            .await
+            .map(drop)
+    }
+}
+
+/// The newest series among some versions, as a list.
+fn describe_series(tool: &Tool, versions: &[Vec<u32>]) -> String {
+    let all: std::collections::BTreeSet<&[u32]> = versions
+        .iter()
+        .map(|version| tool.series(version))
+        .collect();
+    let newest: Vec<String> = all
+        .into_iter()
+        .rev()
+        .take(NAMED_SERIES_MAX)
+        .map(range::dotted)
+        .collect();
+    newest.join(", ")
+}
