@@ -235,6 +235,7 @@ pub(crate) async fn check(
             env: BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         },
         password: 0,
         offer: Some(offer),

@@ -225,6 +225,7 @@ impl Repositories {
             ]),
             workspace,
             application,
+            tools: Vec::new(),
         };
         let outcome = tokio::select! {
             outcome = self.run_task(task) => outcome,

@@ -11,6 +11,7 @@ use common::api::{
 };
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
 use common::rights::UserRole;
+use common::toolchain::{Tool, range};
 use pacemaker_core::State;
 use pacemaker_core::command::{
     Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart,
@@ -68,7 +69,7 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
             .is_none_or(|stub| *stub == view.workspace)
             && is_named(view)
     });
-    add_failing_backups(&api, &mut views);
+    add_overdue(&api, &mut views);
     // Lists of all applications do not need it.
     if filter.name.is_some() {
         add_usage(&api, &mut views).await;
@@ -78,7 +79,7 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ApplicationView> {
     let mut view = find_view(&api, &call.caller, call.path)?;
-    add_failing_backups(&api, std::slice::from_mut(&mut view));
+    add_overdue(&api, std::slice::from_mut(&mut view));
     if call.is_local_read {
         return Ok(view);
     }
@@ -86,11 +87,20 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Application
     Ok(view)
 }
 
-fn add_failing_backups(api: &Api, views: &mut [ApplicationView]) {
+/// Adds what depends on the time: failing backups, and tools that have ended.
+fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
     let now = api.replica.now();
     api.read(|state| {
         for view in views {
             view.failing_backups = state.failing_backups(view.id, now);
+            for used in view
+                .versions
+                .iter_mut()
+                .flat_map(|version| &mut version.tools)
+            {
+                used.has_ended = Tool::find(&used.name)
+                    .is_some_and(|tool| tool.has_ended(&range::numbers(&used.version), now));
+            }
         }
     });
 }
@@ -111,11 +121,28 @@ fn redact_origins(state: &State, caller: &Caller, views: &mut [ApplicationView])
     }
 }
 
-/// Adds the usage that nodes report for instances. Without a leader, the rest of the view is still useful.
+/// Adds what nodes report: the usage of instances, and newer tools. Without a leader, the rest of the view is still useful.
 async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
     let Ok(node_reports) = api.leader.node_reports().await else {
         return;
     };
+    let newer = || {
+        node_reports
+            .hearts
+            .values()
+            .flat_map(|heart| &heart.report.newer_tools)
+    };
+    for tool in views
+        .iter_mut()
+        .flat_map(|view| &mut view.versions)
+        .flat_map(|version| &mut version.tools)
+    {
+        let found = newer().find(|found| {
+            (&found.name, &found.wanted, &found.version)
+                == (&tool.name, &tool.wanted, &tool.version)
+        });
+        tool.newer = found.map(|found| found.newer.clone());
+    }
     let versions = views.iter_mut().flat_map(|view| &mut view.versions);
     let types = versions.flat_map(|version| &mut version.instance_types);
     for instance in types.flat_map(|one| &mut one.instances) {

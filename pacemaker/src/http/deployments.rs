@@ -94,6 +94,7 @@ pub(crate) async fn rebuild(
             promote: body.promote,
             // Only a build without the cache pulls the base images of Dockerfiles again.
             clean: body.clean || body.pull,
+            update_tools: body.update_tools.then(|| api.replica.now()),
             backup: body.backup,
             ..DeploymentOptions::default()
         },

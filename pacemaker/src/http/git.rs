@@ -140,6 +140,7 @@ fn task(
         secrets: BTreeMap::from([("PM_TOKEN", Secret::new(token))]),
         workspace,
         application,
+        tools: Vec::new(),
     })
 }
 

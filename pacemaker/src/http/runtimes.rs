@@ -1,18 +1,21 @@
-//! Runtimes that nodes offer, and the installation of more.
+//! Runtimes that nodes offer, the versions of tools that they can fetch, and the installation of software.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::runtimes::{
-    INSTALL, INSTALL_HERE, InstallRequest, Installation, LIST, RuntimeView,
+    INSTALL, INSTALL_HERE, InstallRequest, Installation, LIST, RuntimeView, ToolVersions, VERSIONS,
+    VERSIONS_HERE,
 };
 use common::id::NodeId;
 use common::node::Node;
 use common::software::Software;
+use common::toolchain::Tool;
 use http::{Method, StatusCode};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordInstallation};
+use serde::de::DeserializeOwned;
 
 use crate::http::Api;
 use crate::http::endpoint::{Call, Route, typed};
@@ -23,11 +26,32 @@ use crate::http::nodes::missing;
 const NODE_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&LIST, list), typed(&INSTALL, install)]
+    vec![
+        typed(&LIST, list),
+        typed(&VERSIONS, versions),
+        typed(&INSTALL, install),
+    ]
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {
     Ok(api.read(State::runtimes))
+}
+
+async fn versions(api: Arc<Api>, call: Call<String>) -> ApiResult<ToolVersions> {
+    let tool = Tool::find(&call.path).ok_or_else(|| {
+        Failure::bad_request(
+            "tool_unknown",
+            format!("there is no tool `{:.40}`", call.path),
+        )
+    })?;
+    let Some(node) = api.read(|state| state.toolchain_builder().cloned()) else {
+        return Ok(ToolVersions {
+            is_finished: true,
+            versions: Vec::new(),
+        });
+    };
+    let path = format!("{VERSIONS_HERE}/{}", tool.name);
+    forward(&node, api.nodes.request(&node, Method::GET, &path)).await
 }
 
 async fn install(
@@ -40,14 +64,9 @@ async fn install(
     for name in &call.body.names {
         Software::find(name).map_err(|reason| Failure::bad_request("software_unknown", reason))?;
     }
-    let installation = forward(&api, &node, &call.body).await.map_err(|reason| {
-        Failure::new(
-            StatusCode::BAD_GATEWAY,
-            "node_unreachable",
-            "The node does not answer.",
-            format!("Could not ask node {}: {reason}.", node.id),
-        )
-    })?;
+    let request = api.nodes.request(&node, Method::POST, INSTALL_HERE);
+    let installation: Installation =
+        forward(&node, request.map(|request| request.json(&call.body))).await?;
     if !installation.packages.is_empty() {
         let record = Command::RecordInstallation(RecordInstallation {
             node: node.id,
@@ -60,19 +79,26 @@ async fn install(
     Ok(installation)
 }
 
-async fn forward(api: &Api, node: &Node, body: &InstallRequest) -> Result<Installation, String> {
-    let request = api
-        .nodes
-        .request(node, Method::POST, INSTALL_HERE)?
-        .json(body)
-        .timeout(NODE_TIMEOUT);
+async fn forward<T: DeserializeOwned>(
+    node: &Node,
+    request: Result<reqwest::RequestBuilder, String>,
+) -> ApiResult<T> {
+    let unreachable = |reason: String| {
+        Failure::new(
+            StatusCode::BAD_GATEWAY,
+            "node_unreachable",
+            "The node does not answer.",
+            format!("Could not ask node {}: {reason}.", node.id),
+        )
+    };
+    let request = request.map_err(unreachable)?.timeout(NODE_TIMEOUT);
     let response = async { request.send().await?.error_for_status()?.json().await };
-    response
-        .await
-        .map_err(|error: reqwest::Error| match error.status() {
+    response.await.map_err(|error: reqwest::Error| {
+        unreachable(match error.status() {
             Some(StatusCode::NOT_FOUND) => {
                 "its pm is too old for this: run `pm cluster upgrade`".to_owned()
             }
             _ => host::error_chain(&error),
         })
+    })
 }

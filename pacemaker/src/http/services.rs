@@ -335,6 +335,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
             env: BTreeMap::new(),
             extensions: Vec::new(),
             standby: false,
+            version: None,
         },
     });
     let job = match api.propose(call.key.once(command)).await? {
@@ -368,6 +369,7 @@ async fn attach(
         env: BTreeMap::new(),
         extensions: Vec::new(),
         standby: false,
+        version: None,
     };
     let attached = Some((service, of));
     change_attached(&api, call.key, (application, name), attached).await

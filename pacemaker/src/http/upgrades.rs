@@ -29,6 +29,7 @@ async fn upgrade(
         application,
         service: service.clone(),
         undo: call.body.undo,
+        to: call.body.to,
     });
     api.propose(call.key.once(command)).await?;
     last_files_order(&api, application, &service)

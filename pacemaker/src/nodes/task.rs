@@ -16,6 +16,7 @@ use common::assignment::AssignedInstance;
 use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::secret::Secret;
+use common::toolchain::ToolSpec;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::users::Rights;
@@ -39,6 +40,8 @@ pub(crate) struct DelegatedTask {
     pub(crate) arguments: Vec<String>,
     /// Secret variables for the process.
     pub(crate) secrets: BTreeMap<&'static str, Secret>,
+    /// The toolchains that it needs.
+    pub(crate) tools: Vec<ToolSpec>,
 }
 
 /// What a running task reports.
@@ -161,6 +164,7 @@ impl OneOffs {
             application: name.ok_or("could not generate a name for the session")?,
             arguments: vec![SESSION_VERB.to_owned()],
             secrets: BTreeMap::from([("PM_TOKEN", token)]),
+            tools: Vec::new(),
         };
         let adjust = |run: &mut HeartRun| {
             run.terminal.clone_from(&terminal);
@@ -213,6 +217,7 @@ impl OneOffs {
             let authority = tls.identity().authority.clone();
             assigned.env.insert("PM_CA".to_owned(), authority);
         }
+        assigned.runtime.tools.clone_from(&task.tools);
         for (name, value) in &task.secrets {
             let name = (*name).to_owned();
             assigned.secrets.insert(name.clone());

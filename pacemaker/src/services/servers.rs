@@ -120,12 +120,17 @@ impl ManagedService<'_> {
     }
 
     async fn create(&self, proposer: &TermProposer) -> io::Result<()> {
+        let now = self.replica.now();
+        let tool = self
+            .replica
+            .read(|state| state.tool_for_server(self.owner, self.service, now));
         let command = Command::MakeServer(MakeServer {
             application: self.owner,
             service: self.service.name.clone(),
             plugin: self.service.plugin.clone(),
             password: self.sealer.seal(PASSWORD, &self.password()),
             image: (self.service.plugin.as_str() == MONGODB).then(|| Box::new(mongodb::image())),
+            tool: tool.map(Box::new),
         });
         propose(proposer, command).await
     }

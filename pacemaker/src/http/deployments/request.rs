@@ -70,9 +70,11 @@ impl Submission {
                 origin: body.origin,
                 suggested_keep: body.suggested_keep,
                 has_fetched_languages: false,
+                tools: Vec::new(),
                 pinned: Vec::new(),
             },
             options: DeploymentOptions {
+                update_tools: None,
                 source: if body.unless_unchanged {
                     CodeSource::ChangedUpload
                 } else {

@@ -3,6 +3,7 @@
 use std::io;
 
 use common::manifest::extensions::package;
+use common::toolchain;
 use tokio_postgres::Client;
 
 use super::{ServiceRequest, connect_to, io_error};
@@ -38,6 +39,13 @@ pub(super) async fn create(request: &ServiceRequest, database: &str) -> io::Resu
     Ok(())
 }
 
+/// True if a managed server runs from a toolchain.
+async fn has_toolchain(client: &Client) -> io::Result<bool> {
+    let query = "SELECT starts_with(setting, $1) FROM pg_config WHERE name = 'BINDIR'";
+    let row = client.query_one(query, &[&toolchain::DIRECTORY]).await;
+    Ok(row.map_err(|error| io_error(&error))?.get(0))
+}
+
 async fn create_one(
     client: &Client,
     request: &ServiceRequest,
@@ -47,14 +55,20 @@ async fn create_one(
     let info = client.query_one(INFO_QUERY, &[&extension]).await;
     let info = info.map_err(|error| io_error(&error))?;
     // Clients of the API can send any name, but only those of the list may become part of a statement.
-    let package = package(extension, info.get::<_, i32>(0).unsigned_abs());
+    let major = info.get::<_, i32>(0).unsigned_abs();
+    let package = package(extension, major);
     let package = package.ok_or_else(|| io::Error::other("manifests may not request it"))?;
     if info.get::<_, bool>(1) {
         return Ok(());
     }
     let Some(is_trusted) = info.get::<_, Option<bool>>(2) else {
-        let reason =
-            format!("the server's machine lacks it: run `apt-get install {package}` there");
+        let reason = if request.is_managed && has_toolchain(client).await? {
+            format!(
+                "the server's toolchain lacks it: run `pm service upgrade` with `--to {major}`, which fetches one that has it"
+            )
+        } else {
+            format!("the server's machine lacks it: run `apt-get install {package}` there")
+        };
         return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     };
     let create = format!("CREATE EXTENSION IF NOT EXISTS \"{extension}\" SCHEMA public CASCADE");

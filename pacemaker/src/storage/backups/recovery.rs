@@ -115,7 +115,11 @@ fn plan(
     chain: &Chain,
     failures: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
-    let capable = state.replay_nodes(order, chain.major);
+    let (tools, capable) =
+        match state.postgres_toolchain(order.application, &order.service, chain.major) {
+            Some((tool, nodes)) => (vec![tool], nodes),
+            None => (Vec::new(), state.replay_nodes(order, chain.major)),
+        };
     let chosen = capable.iter().cycle().nth(failures).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one",
@@ -136,6 +140,7 @@ fn plan(
         application: application.name.clone(),
         arguments: arguments.map(str::to_owned).into(),
         secrets: BTreeMap::new(),
+        tools,
     };
     let nodes = state.nodes().into_iter().map(|node| node.id);
     Ok((nodes.filter(|node| node != chosen).collect(), task))

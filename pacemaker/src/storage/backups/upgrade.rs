@@ -126,8 +126,16 @@ impl BackupRunner {
         match upgrade.step {
             UpgradeStep::Check => {
                 replica.wait_for(is_idle).await;
-                let numbers = upgrade.undoes.as_slice();
-                let output = self.server_task(server, "check", numbers).await?;
+                let output = match upgrade.fetches {
+                    Some(major) => {
+                        self.server_task(server, "check-to", &[major.into()])
+                            .await?
+                    }
+                    None => {
+                        self.server_task(server, "check", upgrade.undoes.as_slice())
+                            .await?
+                    }
+                };
                 let (from, to) = output.split_once(' ').unwrap_or_default();
                 let (from, to) = (major(from)?, major(to)?);
                 Ok(UpgradeOutcome::Possible(MajorVersions { from, to }))
@@ -136,6 +144,9 @@ impl BackupRunner {
                 replica.wait_for(is_idle).await;
                 Ok(UpgradeOutcome::Done)
             }
+            UpgradeStep::Fetch => Ok(replica
+                .wait_for(|state| state.outcome_of_fetch(server))
+                .await),
             UpgradeStep::Switch => {
                 self.await_stopped(server, Some(upgrade.node)).await?;
                 let (task, number) = match upgrade.undoes {

@@ -45,6 +45,7 @@ impl Names {
             ("{offer}", "small"),
             ("{service}", "db"),
             ("{person}", "ada"),
+            ("{tool}", "node"),
             ("{node}", "1"),
         ];
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| {

@@ -207,6 +207,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("put", common::api::network::SET_ADDRESSES.path, User(Admin)),
     ("post", runtimes::INSTALL.path, User(Admin)),
     ("get", runtimes::LIST.path, Anywhere(Viewer)),
+    ("get", runtimes::VERSIONS.path, Anywhere(Viewer)),
     ("get", statistics::APPLICATIONS.path, Anywhere(Viewer)),
     ("get", statistics::NODES.path, User(Viewer)),
     ("post", applications::DEPLOY.path, Anywhere(Developer)),
@@ -536,6 +537,7 @@ async fn every_endpoint_admits_only_its_intended_callers() {
         let filled = path
             .replace("{node}", node)
             .replace("{digest}", &"a".repeat(64))
+            .replace("{tool}", "node")
             .replace("{action}", "start");
         let filled = NUMBERED
             .iter()

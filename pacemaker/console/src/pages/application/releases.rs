@@ -80,6 +80,9 @@ fn new_release(app: &ApplicationPage) -> Markup {
             @if release.is_current { div .actions .below {
                 span .hint { "Or with the same code:" }
                 (action(&path, "Build again", "", &[("promote", "true")]))
+                @if !release.tools.is_empty() {
+                    (action(&path, "Update tools", "", &[("promote", "true"), ("update_tools", "true")]))
+                }
                 @if release.instance_types.iter().any(|one| one.image.is_some()) {
                     (action(&path, "Pull newer images", "", &[("promote", "true"), ("pull", "true")]))
                 }
@@ -123,6 +126,7 @@ fn description(version: &VersionView) -> Markup {
         @else if let Some(repeated) = version.repeats { "Restarted with the code of release " (repeated) }
         @else if let Some(revision) = &version.revision { (revision) small { (revision.author) } }
         @else { "Deployed" }
+        @for tool in &version.tools { small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } } }
     }
 }
 
