@@ -16,6 +16,7 @@ mod requests;
 mod settings;
 mod source;
 mod start;
+mod versions;
 
 use std::path::PathBuf;
 
@@ -80,7 +81,7 @@ pub(crate) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     if let Some(reference) = image::from_arguments(&arguments)? {
         return image::run(reference, &arguments, global).await;
     }
-    if arguments.rebuild || arguments.pull {
+    if arguments.rebuild || arguments.pull || arguments.update_tools {
         return rebuild::run(&arguments, global).await;
     }
     // A fetched source is deleted when it is dropped.

@@ -12,11 +12,11 @@ use common::plan::PlanItem;
 use common::suggestions::PLAN;
 use common::suggestions::SERVICES_KEY;
 use package::PMIGNORE;
-use project::{DetectedProject, Needs};
+use project::{DetectedProject, Needs, Toolchains};
 
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::MANIFEST_FILE;
-use crate::projects::recognition::{ApproachArguments, recognise};
+use crate::projects::recognition::{ApproachArguments, RecognitionOptions, recognise};
 use crate::projects::revision;
 use crate::projects::source::Source;
 use crate::terminal::output::Output;
@@ -102,7 +102,11 @@ fn detect(
     action: &str,
 ) -> CommandResult<DetectedProject> {
     let detect = |flags: &ApproachArguments| {
-        recognise(directory, name, flags.options())
+        let options = RecognitionOptions {
+            toolchains: Some(Toolchains::default()),
+            ..flags.options()
+        };
+        recognise(directory, name, options)
             .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))
     };
     let mut detected = detect(&arguments.approach)?;

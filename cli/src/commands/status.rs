@@ -8,8 +8,10 @@ use common::api::services::OrderView;
 use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
 use common::id::ApplicationName;
 use common::instance::{InstanceGoal, InstanceState};
+use common::manifest::service::servers;
 use common::size::ByteSize;
 use common::text::typed;
+use common::toolchain::{Tool, ToolView, range};
 use host::printable;
 
 use super::install::catalog::CatalogArguments;
@@ -304,6 +306,42 @@ pub(crate) fn optional<T: std::fmt::Display>(value: Option<&T>) -> String {
     value.map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
+/// A line for each tool of the current release, with the command that updates it if it needs that.
+fn tools(view: &ApplicationView) -> String {
+    let current = view.versions.iter().filter(|version| version.is_current);
+    let lines = current.flat_map(|version| &version.tools).map(|tool| {
+        let advice = tool
+            .concern()
+            .map(|concern| format!(": {concern}; {}", update_advice(view, tool)));
+        format!("tool         {tool}{}\n", advice.unwrap_or_default())
+    });
+    lines.collect()
+}
+
+fn update_advice(view: &ApplicationView, used: &ToolView) -> String {
+    let tool = Tool::find(&used.name);
+    if tool.is_some_and(|tool| servers().any(|server| tool.runtime == Some(server.runtime))) {
+        return "`pm service upgrade` updates it".to_owned();
+    }
+    let allows_later = |tool: &Tool| {
+        let current = tool
+            .default_series
+            .map(range::numbers)
+            .unwrap_or_else(|| vec![u32::MAX]);
+        tool.allows(&used.wanted, &[current.as_slice(), &[u32::MAX; 2]].concat())
+    };
+    if used.has_ended && !tool.is_some_and(allows_later) {
+        return format!(
+            "the project asks for `{}`, so change that and deploy",
+            used.wanted
+        );
+    }
+    format!(
+        "`pm deploy --update-tools {}` updates it",
+        typed_application(view)
+    )
+}
+
 /// `last_output` is the last output of instances that are gone.
 fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     let mut text = format!(
@@ -328,6 +366,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     for (name, image) in current.filter_map(|one| Some((&one.name, one.image.as_ref()?))) {
         text.push_str(&format!("image        {name}: {image}\n"));
     }
+    text.push_str(&tools(view));
     for path in &view.keep {
         text.push_str(&format!("keeps        {path}\n"));
     }
@@ -485,6 +524,7 @@ mod tests {
             weight: None,
             stopped: None,
             condition: None,
+            uses_installed_tools: false,
         }
     }
 

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use agent::{DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange, UserRange};
 use clap::{Args, ValueHint};
 use common::node::Role;
-use heart::config::Isolation;
+use heart::config::{Isolation, ToolchainChannel};
 
 use crate::terminal::value;
 
@@ -154,6 +154,9 @@ pub(crate) struct SandboxArguments {
         value_delimiter = ','
     )]
     pub(crate) host_directories: Option<Vec<HostDirectory>>,
+    /// Where builds fetch toolchains: `conda-forge`, the URL of a mirror of it, or `off` [default: conda-forge].
+    #[arg(long, env = "PM_TOOLCHAINS", value_name = "CHANNEL", hide_env_values = true, value_parser = |text: &str| ToolchainChannel::try_from(text.to_owned()))]
+    pub(crate) toolchains: Option<ToolchainChannel>,
 }
 
 impl From<SandboxArguments> for NodeSettings {
@@ -163,6 +166,7 @@ impl From<SandboxArguments> for NodeSettings {
             application_users: typed.application_users,
             default_limits: typed.default_limits,
             host_directories: typed.host_directories,
+            toolchains: typed.toolchains,
             ..Self::default()
         }
     }

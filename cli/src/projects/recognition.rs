@@ -9,7 +9,7 @@ use std::path::Path;
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
-use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Unknown};
+use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown};
 
 use crate::error::{CommandError, CommandResult};
 
@@ -30,6 +30,8 @@ const SKIPPED: [&str; 5] = ["node_modules", "vendor", "__pycache__", "venv", "ta
 pub(crate) struct RecognitionOptions<'a> {
     /// The cluster's runtimes; empty if they are unknown.
     pub(crate) runtimes: &'a [RuntimeView],
+    /// None if the application uses the programs of the nodes.
+    pub(crate) toolchains: Option<Toolchains<'a>>,
     pub(crate) approach: Approach,
     /// The existing parts of the application; none if its needs must not be worked out.
     pub(crate) existing: Option<&'a Existing>,
@@ -50,6 +52,7 @@ impl RecognitionOptions<'_> {
         };
         Self {
             runtimes: &[],
+            toolchains: None,
             approach,
             existing: Some(&NOTHING),
             compose: ComposeOptions::default(),
@@ -63,6 +66,7 @@ pub(crate) fn recognise(
     name: Option<&ApplicationName>,
     RecognitionOptions {
         runtimes,
+        toolchains,
         approach,
         existing,
         compose,
@@ -99,6 +103,7 @@ pub(crate) fn recognise(
                 .is_some()
         },
         runtimes,
+        toolchains,
         parse_variables,
         approach,
         existing,

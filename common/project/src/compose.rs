@@ -206,7 +206,7 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
         };
         let mut database = Database {
             is_used: false,
-            ..Database::new(name, plugin, &reason)
+            ..Database::new(name, plugin, &reason).with_image(image, source)
         };
         for built_service in built
             .iter()

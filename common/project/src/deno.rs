@@ -1,9 +1,10 @@
-//! Deno: the project gets its own `deno`, from the npm package of its makers.
+//! Deno: its tasks or its program. Without a toolchain, `deno` comes from the npm package of its makers.
 
 use common::manifest::runtime;
 
 use super::Source;
 use super::draft::{Draft, Language, Program};
+use super::version::{declared, toolchain};
 
 const FILES: [&str; 2] = ["deno.json", "deno.jsonc"];
 const PROGRAMS: [&str; 4] = ["main.ts", "server.ts", "main.js", "src/main.ts"];
@@ -16,10 +17,13 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     else {
         return false;
     };
-    draft.language = Some(Language::latest(runtime::NODE, file));
+    let declared = declared::first(source, "deno", &[".deno-version", ".dvmrc"]);
+    if !toolchain::add(source, draft, "deno", (declared, file)) {
+        draft.language = Some(Language::latest(runtime::NODE, file));
+        draft.prepare("npm install --no-save --prefix . deno@2", file);
+    }
     // Its packages must be part of the version.
     draft.set("DENO_DIR", "/app/.deno");
-    draft.prepare("npm install --no-save --prefix . deno@2", file);
     let program = PROGRAMS.iter().find(|program| source.has(program));
     let entry = program
         .map(|program| format!(" --entrypoint {program}"))

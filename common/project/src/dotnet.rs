@@ -4,6 +4,11 @@ use common::launch::quoted;
 
 use super::Source;
 use super::draft::{Draft, Program};
+use super::version::{declared, toolchain};
+use crate::pattern::{capture, pattern};
+
+/// The file with the version of the SDK.
+const GLOBAL: &str = "global.json";
 
 /// Adds a web project of .NET; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -22,7 +27,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some((file, assembly)) = found else {
         return false;
     };
-    draft.require("dotnet", "the .NET SDK", file);
+    add_sdk(source, draft, file);
     draft.set("DOTNET_CLI_TELEMETRY_OPTOUT", "1");
     let options = "--configuration Release --output published --disable-build-servers";
     draft.prepare(
@@ -39,4 +44,24 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     );
     draft.serve(Program::Shell(run), file);
     true
+}
+
+/// Adds the SDK that `global.json` names, or else the one for the project's framework.
+fn add_sdk(source: &Source<'_>, draft: &mut Draft, project: &str) {
+    let find = |file, pattern| Some((capture(pattern, &source.text(file)?)?.to_owned(), file));
+    let pinned = find(GLOBAL, pattern!(r#"(?s)"sdk".*?"version" *: *"([\d.]+)"#));
+    let has_pin = pinned.is_some();
+    let declared = pinned.or_else(|| declared::first(source, "dotnet", &[]));
+    let declared = declared.or_else(|| {
+        find(
+            project,
+            pattern!(r"<TargetFrameworks?>\s*net(?:coreapp)?(\d+)\."),
+        )
+    });
+    if !toolchain::add(source, draft, "dotnet", (declared, project)) {
+        draft.require("dotnet", "the .NET SDK", project);
+    } else if has_pin {
+        // Otherwise the SDK refuses the nearest release.
+        draft.arrange(r#"sed -i -E "s/(\"version\" *: *\")[^\"]+/\1$(cd / && dotnet --version)/" global.json"#, GLOBAL);
+    }
 }

@@ -24,6 +24,10 @@ pub(super) struct Draft {
     pub(super) keep: Vec<(KeptPath, String)>,
     /// The language for building, and for running unless a process has its own.
     pub(super) language: Option<Language>,
+    /// The tools that come from toolchains, by their names.
+    pub(super) tools: BTreeMap<&'static str, DraftTool>,
+    /// The program that runs the scripts of `package.json`.
+    pub(super) package_manager: &'static str,
     /// The build commands.
     pub(super) prepare: Vec<Command>,
     /// Commands that run once before a version becomes current.
@@ -64,6 +68,17 @@ pub(super) struct Language {
     pub(super) version: String,
     /// The file that it comes from.
     pub(super) reason: String,
+}
+
+/// A tool that comes from a toolchain.
+#[derive(Clone, Debug)]
+pub(super) struct DraftTool {
+    /// A version or a range.
+    pub(super) wanted: String,
+    /// The file that it comes from.
+    pub(super) reason: String,
+    /// Its line in the plan.
+    pub(super) summary: String,
 }
 
 /// A command for a shell.
@@ -195,6 +210,8 @@ impl Draft {
             home: None,
             keep: Vec::new(),
             language: None,
+            tools: BTreeMap::new(),
+            package_manager: "npm",
             prepare: Vec::new(),
             release: Vec::new(),
             processes: Vec::new(),
@@ -242,6 +259,19 @@ impl Draft {
             format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
             reason,
         );
+    }
+
+    /// Rewrites a command of ours for the project's package manager. npm refuses to run in projects that name another.
+    pub(super) fn with_package_manager(&self, command: &str) -> String {
+        let manager = self.package_manager;
+        match command.split_once(' ') {
+            _ if manager == "npm" => command.to_owned(),
+            Some(("npm", "start")) => format!("{manager} run start"),
+            Some(("npm", rest)) if rest.starts_with("run ") => format!("{manager} {rest}"),
+            // The programs of packages are in the `PATH`.
+            Some(("npx", rest)) if !rest.starts_with('-') => rest.to_owned(),
+            Some(_) | None => command.to_owned(),
+        }
     }
 
     /// Adds a build command.

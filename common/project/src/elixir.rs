@@ -2,6 +2,8 @@
 
 use super::Source;
 use super::draft::{Draft, Program};
+use super::version::{declared, toolchain};
+use crate::pattern::{capture, pattern};
 
 const FILE: &str = "mix.exs";
 
@@ -10,7 +12,16 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(text) = source.text(FILE) else {
         return false;
     };
-    draft.require("mix", "apt install elixir erlang-dev", FILE);
+    let range = capture(pattern!(r#"\belixir: *"([^"]+)""#), &text)
+        .map(|range| (range.replace(" or ", " || ").replace(" and ", " "), FILE));
+    if !toolchain::add(
+        source,
+        draft,
+        "elixir",
+        (declared::first(source, "elixir", &[]).or(range), FILE),
+    ) {
+        draft.require("mix", "apt install elixir erlang-dev", FILE);
+    }
     draft.set("MIX_ENV", "prod");
     if source.has("mix.lock") {
         draft.prepare(

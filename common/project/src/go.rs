@@ -10,7 +10,6 @@ const FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest one is used.
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::GO,
-    names: &["golang", "go"],
     files: &[".go-version"],
     numbers: 2,
 };

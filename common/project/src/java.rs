@@ -1,14 +1,16 @@
 //! Java: archives built by Maven or Gradle, or classes that need only the standard library.
 
 use common::manifest::runtime;
+use common::toolchain::{Tool, range};
 
 use super::Source;
 use super::draft::{Draft, Program};
-use super::version::VersionSource;
+use super::version::declared::{self, Declared};
+use super::version::{VersionSource, toolchain};
+use crate::pattern::{capture, pattern};
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::JAVA,
-    names: &["java"],
     files: &[".java-version"],
     numbers: 1,
 };
@@ -69,10 +71,60 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             PROPERTIES,
         ))
     });
+    let requested = requested.or_else(|| {
+        source
+            .toolchains
+            .and_then(|_| version_of_build(source, reason))
+    });
+    let requested =
+        requested.or_else(|| source.toolchains.and_then(|_| version_of_wrapper(source)));
+    // Gradle 9 needs Java 17.
+    let is_old = requested
+        .as_ref()
+        .is_some_and(|(version, _)| ["8", "11"].contains(&&**version));
     draft.language = Some(VERSION.language(source, draft, requested, reason));
+    for (program, tool) in [("mvn ", "maven"), ("gradle ", "gradle")] {
+        if build.starts_with(program) {
+            let implied = (is_old && tool == "gradle").then(|| ("8".to_owned(), reason));
+            toolchain::add(
+                source,
+                draft,
+                tool,
+                (declared::first(source, tool, &[]).or(implied), reason),
+            );
+        }
+    }
     draft.prepare(build, reason);
     draft.serve(Program::Shell(run), reason);
     true
+}
+
+/// The version that Maven or Gradle compiles for. A later Java runs that too, if it has no long support.
+fn version_of_build<'a>(source: &Source<'_>, file: &'a str) -> Option<Declared<'a>> {
+    let setting = pattern!(
+        r#"(?:<(?:java\.version|maven\.compiler\.(?:release|source|target)|release|source)>\s*|JavaLanguageVersion\.of\(|jvmToolchain\(|Compatibility\W+(?:JavaVersion\.VERSION_)?)(?:1[._])?(\d+)"#
+    );
+    let text = source.text(file)?;
+    let version = capture(setting, &text)?;
+    let is_long_term = Tool::of_runtime(runtime::JAVA)?
+        .support
+        .iter()
+        .any(|(series, ..)| *series == version);
+    let operator = if is_long_term { "" } else { ">=" };
+    Some((format!("{operator}{version}"), file))
+}
+
+/// The newest Java with long support that runs the project's own Gradle; none if the current one does.
+fn version_of_wrapper(source: &Source<'_>) -> Option<Declared<'static>> {
+    const WRAPPER: &str = "gradle/wrapper/gradle-wrapper.properties";
+    let gradle = range::numbers(capture(
+        pattern!(r"/gradle-([\d.]+)-"),
+        &source.text(WRAPPER)?,
+    )?);
+    let mut limits = [([7, 3], "11"), ([8, 5], "17"), ([9, 1], "21")].into_iter();
+    let (_, java) =
+        limits.find(|(first_of_next, _)| gradle.as_slice() < first_of_next.as_slice())?;
+    Some((java.to_owned(), WRAPPER))
 }
 
 /// The fully qualified name of the class in a file.

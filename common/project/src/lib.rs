@@ -65,6 +65,7 @@ pub use compose::{ComposeOptions, ComposeSettings};
 pub use diagnosis::{Failed, diagnose, fixed_port, is_debug_page};
 pub use draft::write::without_suggestions;
 pub use needs::{Existing, ExistingType, Needs};
+pub use version::toolchain::Toolchains;
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -132,6 +133,8 @@ pub struct Source<'a> {
     pub has_entries: &'a dyn Fn(&str) -> bool,
     /// The runtimes that the cluster has; empty if that is unknown.
     pub runtimes: &'a [RuntimeView],
+    /// None if the application uses the programs of the nodes.
+    pub toolchains: Option<Toolchains<'a>>,
     /// Parses the text of a `.env` file. An error completes "the file's …".
     pub parse_variables: fn(&str) -> Result<BTreeMap<String, String>, String>,
     /// The choice of files to build from.
@@ -366,6 +369,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     if let Some(reason) = draft.refusal {
         return Err(Unknown(reason));
     }
+    version::toolchain::add_other_languages(source, &mut draft);
     app_json::add(source, &mut draft);
     apt::add_aptfile(source, &mut draft);
     for (file, alternative) in IGNORED_CONFIGS.iter().filter(|(file, _)| source.has(file)) {

@@ -1,6 +1,7 @@
 //! Node.js: `package.json` determines what is installed, built and started.
 
 mod packages;
+mod version;
 
 use std::collections::BTreeSet;
 
@@ -9,20 +10,14 @@ use common::manifest::runtime;
 use serde_json::Value;
 
 use self::packages::PackageManager;
+use self::version::VERSION;
 use super::draft::{Draft, Program};
-use super::version::VersionSource;
 use super::{Source, netlify};
 use crate::dependencies::Dependencies;
 use crate::frameworks::{self, Output, Used};
 use crate::pattern::{capture, pattern};
 
 const FILE: &str = "package.json";
-const VERSION: VersionSource = VersionSource {
-    plugin: runtime::NODE,
-    names: &["nodejs", "node"],
-    files: &[".nvmrc", ".node-version"],
-    numbers: 1,
-};
 /// The scripts that start the application if there is no `start`.
 const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
 /// Programs that need development dependencies of other names, such as their package or types.
@@ -47,9 +42,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
         None => return add_program(source, draft),
     };
-    let engine = package.pointer("/engines/node").and_then(Value::as_str);
-    let engine = engine.map(|range| (range.to_owned(), FILE));
-    draft.language = Some(VERSION.language(source, draft, engine, FILE));
+    draft.language = Some(version::language(source, draft, &package));
     draft.set("NODE_ENV", "production");
     if source.is_planned() {
         // Its notice would be the last output of every command that fails.
@@ -101,11 +94,11 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Us
     let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start)
         .filter(|_| source.is_planned() && !is_replaced);
     if compiles && is_for_production(&"start:prod") {
-        draft.serve(Program::Shell("npm run start:prod".to_owned()), FILE);
+        serve(draft, "npm run start:prod");
     } else if let Some(path) = watched {
         draft.serve(Program::Shell(format!("node {path}")), FILE);
     } else if !is_replaced && is_for_production(&"start") {
-        draft.serve(Program::Shell("npm start".to_owned()), FILE);
+        serve(draft, "npm start");
     } else if let Some(command) = server {
         draft.serve(Program::Shell(command), FILE);
     } else if let Some(site) = built_site(source, package, used) {
@@ -115,8 +108,13 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Us
     } else if let Some(name) = STARTS.into_iter().find(is_for_production)
         && netlify::publish_dir(source).is_none()
     {
-        draft.serve(Program::Shell(format!("npm run {name}")), FILE);
+        serve(draft, &format!("npm run {name}"));
     }
+}
+
+/// Serves requests with a script.
+fn serve(draft: &mut Draft, command: &str) {
+    draft.serve(Program::Shell(draft.with_package_manager(command)), FILE);
 }
 
 /// Removes the packages that only the build needs, and adds the package manager if the application calls it.
@@ -169,8 +167,7 @@ fn add_cleanup(
         draft.prepare(prune, FILE);
     }
     if let Some(tool) = manager
-        .package
-        .as_ref()
+        .npx_package()
         .filter(|_| called.contains(manager.name))
     {
         let name = manager.name;
@@ -227,7 +224,7 @@ struct Site {
 fn add_site(draft: &mut Draft, site: &Site) {
     let Site { root, assets, .. } = site;
     if let Some(build) = &site.build {
-        draft.prepare(build, FILE);
+        draft.prepare(draft.with_package_manager(build), FILE);
     }
     if site.is_spa {
         let rule =
@@ -247,6 +244,7 @@ fn add_site(draft: &mut Draft, site: &Site) {
 pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
     match package(source) {
         Some(Ok(package)) if script(&package, "build").is_some() => {
+            version::toolchain(source, draft, &package);
             add_build(source, draft, &package, &[]);
         }
         Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
@@ -257,7 +255,9 @@ pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
 /// Installs the packages of a project that another tool builds.
 pub(super) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
     if let Some(Ok(package)) = package(source) {
-        draft.prepare(PackageManager::of(source, &package).install(false), FILE);
+        version::toolchain(source, draft, &package);
+        let manager = PackageManager::add(source, draft, &package);
+        draft.prepare(manager.install(false), FILE);
     }
 }
 
@@ -279,9 +279,9 @@ fn add_build(
     package: &Value,
     used: &[Used],
 ) -> PackageManager {
-    let manager = PackageManager::of(source, package);
+    let manager = PackageManager::add(source, draft, package);
     if script(package, "heroku-prebuild").is_some() {
-        draft.prepare("npm run heroku-prebuild", FILE);
+        draft.prepare(draft.with_package_manager("npm run heroku-prebuild"), FILE);
     }
     let ignored = source.text(".gitignore").unwrap_or_default();
     if source.is_planned()
@@ -298,7 +298,7 @@ fn add_build(
     );
     for one in used.iter().filter(|_| source.is_planned()) {
         if let Some(setup) = one.framework.setup {
-            draft.prepare(setup, &one.file);
+            draft.prepare(draft.with_package_manager(setup), &one.file);
         }
     }
     // These programs refuse to start without the file.

@@ -3,17 +3,18 @@
 mod wordpress;
 
 use common::manifest::runtime;
+use common::toolchain::Tool;
 use serde_json::Value;
 
-use super::draft::{Draft, Program};
-use super::version::VersionSource;
+use super::draft::{Draft, Language, Program};
+use super::version::declared::Declared;
+use super::version::{VersionSource, significant_part};
 use super::{Source, frameworks, node};
 use crate::dependencies::Dependencies;
 
 const FILE: &str = "composer.json";
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PHP,
-    names: &["php"],
     files: &[".php-version"],
     numbers: 2,
 };
@@ -42,6 +43,12 @@ const PACKAGES: [(&str, &[&str]); 4] = [
     ),
 ];
 
+/// The extensions that every PHP of Debian has.
+const BUILT_IN: &str = "calendar ctype date exif ffi fileinfo filter ftp gettext hash iconv json libxml openssl pcntl pcre pdo phar posix \
+    random reflection session sockets sodium spl tokenizer zlib";
+/// The newest possible releases of the series that toolchains have: those of Debian 12 and 13.
+const FETCHED_SERIES: [[u32; 3]; 2] = [[8, 2, u32::MAX], [8, 4, u32::MAX]];
+
 /// Adds a PHP project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let root = root(source);
@@ -58,25 +65,10 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
         None => Value::Null,
     };
-    let range = |keys: [&str; 3]| {
-        let parent = composer.get(keys[0])?;
-        let parent = if keys[1].is_empty() {
-            parent
-        } else {
-            parent.get(keys[1])?
-        };
-        parent.get(keys[2])?.as_str().map(str::to_owned)
-    };
-    // The packages were chosen for this version. Without it, any that the project allows will do.
-    let platform = range(["config", "platform", "php"]).filter(|_| !source.runtimes.is_empty());
-    let allowed = range(["require", "", "php"])
-        .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
-    let range = platform
-        .into_iter()
-        .chain(allowed)
-        .map(|range| (range, FILE));
-    draft.language = Some(VERSION.language(source, draft, range, reason));
-    check_extensions(source, draft, &composer);
+    draft.language = Some(language(source, draft, &composer, reason));
+    if !draft.tools.contains_key("php") {
+        check_extensions(source, draft, &composer);
+    }
     for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
         if let Some(setup) = used.framework.setup.filter(|_| source.is_planned()) {
             draft.prepare(setup, &used.file);
@@ -140,8 +132,62 @@ pub(super) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
     draft.serve(Program::Pages(".".to_owned()), page);
 }
 
-/// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
-fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
+/// The versions of PHP that the project declares, the most specific first.
+fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'static>> {
+    let range = |keys: [&str; 3]| {
+        let parent = composer.get(keys[0])?;
+        let parent = if keys[1].is_empty() {
+            parent
+        } else {
+            parent.get(keys[1])?
+        };
+        parent.get(keys[2])?.as_str().map(str::to_owned)
+    };
+    // The packages were chosen for this version. Without it, any that the project allows will do.
+    let platform = range(["config", "platform", "php"]).filter(|_| !source.runtimes.is_empty());
+    let allowed = range(["require", "", "php"])
+        .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
+    let range = platform
+        .into_iter()
+        .chain(allowed)
+        .map(|range| (range, FILE));
+    VERSION.declared(source, range)
+}
+
+/// The runtime with a toolchain, if one has a version and the extensions that the project needs. Otherwise with the
+/// nodes' PHP, to which Debian's packages can add extensions.
+fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &str) -> Language {
+    let declared = declared_versions(source, composer);
+    let with_toolchain = Tool::of_runtime(runtime::PHP).and_then(|tool| {
+        let has_extension = |name: &String| {
+            BUILT_IN.split(' ').any(|known| known == name)
+                || tool.packages.contains(&package_of(name))
+        };
+        let is_available = |(text, _): &&Declared<'_>| {
+            let wanted = significant_part(text, 2).filter(|_| !text.contains(['^', '~', '<', '>']));
+            FETCHED_SERIES
+                .iter()
+                .any(|series| tool.allows(wanted.as_ref().unwrap_or(text), series))
+        };
+        let first = declared.iter().find(is_available);
+        let is_possible = extensions(source, composer).iter().all(has_extension)
+            && (first.is_some() || declared.is_empty())
+            && !source.has("Aptfile");
+        is_possible.then(|| VERSION.toolchain(source, draft, first.cloned(), reason))?
+    });
+    with_toolchain.unwrap_or_else(|| VERSION.installed(source, draft, declared, reason))
+}
+
+/// The name of Debian's package with an extension, without `php-`.
+fn package_of(extension: &str) -> &str {
+    let package = PACKAGES
+        .iter()
+        .find(|(_, extensions)| extensions.contains(&extension));
+    package.map_or(extension, |(package, _)| package)
+}
+
+/// The extensions that a project needs.
+fn extensions(source: &Source<'_>, composer: &Value) -> Vec<String> {
     let lock = source.text("composer.lock").unwrap_or_default();
     let required = composer
         .get("require")
@@ -161,16 +207,14 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
                     .chars()
                     .all(|one| one.is_ascii_alphanumeric() || one == '_')
         });
-    let pairs = names.map(|name| {
-        let name = name.to_ascii_lowercase();
-        let package = PACKAGES
-            .iter()
-            .find(|(_, extensions)| extensions.contains(&&*name));
-        format!(
-            "{name}:php-{}",
-            package.map_or(&*name, |(package, _)| package)
-        )
-    });
+    names.map(str::to_ascii_lowercase).collect()
+}
+
+/// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
+fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
+    let pairs = extensions(source, composer)
+        .into_iter()
+        .map(|name| format!("{name}:php-{}", package_of(&name)));
     let pairs = pairs.collect::<Vec<_>>().join(" ");
     if !pairs.is_empty() {
         let find = format!(

@@ -6,16 +6,15 @@ mod wheels;
 use common::launch::quoted;
 use common::manifest::runtime;
 
-use super::Source;
 use super::draft::{Command, Draft, Program};
 use super::version::VersionSource;
+use super::{Source, toml_text};
 use crate::dependencies::{Dependencies, Dependency, included, requirements_file};
 
 pub(super) use server::flask_application;
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PYTHON,
-    names: &["python"],
     files: &[".python-version", "runtime.txt"],
     numbers: 2,
 };
@@ -41,6 +40,12 @@ const PACKAGES: [(&str, &str); 6] = [
     ("setup.py", ".venv/bin/pip install ."),
 ];
 
+/// The same for PDM.
+const PDM: (&str, &str) = (
+    "pdm.lock",
+    "python -m venv /tmp/pdm && /tmp/pdm/bin/pip install pdm && VIRTUAL_ENV=$PWD/.venv /tmp/pdm/bin/pdm sync --prod --no-self",
+);
+
 /// Adds a Python project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if !is_project(source) {
@@ -48,11 +53,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     let packages = packages(source);
     let reason = packages.as_ref().map_or("manage.py", |(file, _)| file);
-    let project = source
-        .text("pyproject.toml")
-        .and_then(|text| required_version(&text));
-    let project = project.map(|range| (range, "pyproject.toml"));
-    draft.language = Some(VERSION.language(source, draft, project, reason));
+    draft.language = Some(VERSION.language(source, draft, declared_version(source), reason));
     if source.is_planned() {
         wheels::fit(source, &Dependencies::python(source), draft);
     }
@@ -136,6 +137,9 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
         _ if source.has("uv.lock") && source.is_planned() => {
             usual.map(|(file, install)| (file, format!("{install} --python .venv")))
         }
+        _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => {
+            Some((PDM.0, PDM.1.to_owned()))
+        }
         _ if is_locked || !source.is_planned() => {
             usual.map(|(file, install)| (file, install.to_owned()))
         }
@@ -171,6 +175,18 @@ fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
         .map(|file| quoted(file))
         .collect();
     format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
+}
+
+/// The version of Python in the file that describes the project.
+fn declared_version(source: &Source<'_>) -> Option<(String, &'static str)> {
+    let project = source
+        .text("pyproject.toml")
+        .and_then(|text| required_version(&text));
+    project.map(|range| (range, "pyproject.toml")).or_else(|| {
+        source.toolchains?;
+        let series = toml_text(&source.text("Pipfile")?, &["requires", "python_version"])?;
+        Some((series, "Pipfile"))
+    })
 }
 
 /// The version of Python that a project asks for.

@@ -6,11 +6,12 @@ use super::draft::{Draft, Program};
 use super::version::VersionSource;
 use super::{Source, frameworks, node};
 use crate::dependencies::Dependencies;
+use crate::pattern::{capture, pattern};
 
 const FILE: &str = "Gemfile";
+const LOCK: &str = "Gemfile.lock";
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::RUBY,
-    names: &["ruby"],
     files: &[".ruby-version"],
     numbers: 2,
 };
@@ -25,6 +26,16 @@ const ENV: [(&str, &str); 6] = [
     ("BUNDLE_PATH", "vendor/bundle"),
     ("BUNDLE_WITHOUT", "development:test"),
 ];
+
+/// Removes the version from the build's copy of the Gemfile and its lock. Bundler would refuse the nearest release.
+const ACCEPT_ANY_PATCH: &str = r"sed -i -E '/^\s*ruby(\(| +[^ =])/d; /^RUBY VERSION/,+2d' $(ls Gemfile Gemfile.lock 2> /dev/null || true)";
+
+/// The version that wrote the lock file.
+fn locked_version(source: &Source<'_>) -> Option<(String, &'static str)> {
+    let text = source.text(LOCK)?;
+    let series = capture(pattern!(r"RUBY VERSION\s+ruby (\d+\.\d+)"), &text)?;
+    Some((series.to_owned(), LOCK))
+}
 
 /// Adds a Ruby project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -48,14 +59,18 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             is_version.then(|| (version.trim_matches(['"', '\'']).to_owned(), FILE))
         })
     });
+    let requested = requested.or_else(|| source.toolchains.and_then(|_| locked_version(source)));
     draft.language = Some(VERSION.language(source, draft, requested, reason));
+    if gems.is_some() && draft.tools.contains_key("ruby") {
+        draft.arrange(ACCEPT_ANY_PATCH, FILE);
+    }
     for (name, value) in ENV {
         draft.set(name, value);
     }
     let is_rails = source.has("bin/rails");
     let bundle = if gems.is_some() { "bundle exec " } else { "" };
     if gems.is_some() {
-        let install = match source.has("Gemfile.lock") {
+        let install = match source.has(LOCK) {
             true => "cached vendor/bundle Gemfile.lock Gemfile -- bundle install",
             false => "bundle install",
         };

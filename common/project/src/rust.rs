@@ -3,9 +3,11 @@
 use common::launch::quoted;
 
 use super::draft::{Draft, Program};
+use super::version::{declared, toolchain};
 use super::{Source, toml_text};
 
 const FILE: &str = "Cargo.toml";
+const TOOLCHAIN_FILES: [&str; 2] = ["rust-toolchain.toml", "rust-toolchain"];
 
 /// Adds a Rust project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
@@ -16,7 +18,16 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.refuse(format!("{FILE} has no `[package]`: for a workspace, write a manifest that runs `cargo build --release`"));
         return true;
     };
-    draft.require("cargo", "apt install cargo", FILE);
+    let channel = TOOLCHAIN_FILES.into_iter().find_map(|file| {
+        Some((
+            toml_text(&source.text(file)?, &["toolchain", "channel"])?,
+            file,
+        ))
+    });
+    let declared = channel.or_else(|| declared::first(source, "rust", &["rust-toolchain"]));
+    if !toolchain::add(source, draft, "rust", (declared, FILE)) {
+        draft.require("cargo", "apt install cargo", FILE);
+    }
     let locked = if source.has("Cargo.lock") {
         " --locked"
     } else {

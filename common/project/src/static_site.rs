@@ -3,6 +3,7 @@
 use common::manifest::runtime;
 
 use super::draft::{Draft, Language, Program};
+use super::version::{declared, toolchain};
 use super::{SITES, Source, node, toml_text};
 use crate::netlify::{NETLIFY, publish_dir};
 
@@ -34,7 +35,14 @@ pub(super) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(file) = file.filter(|_| draft.has_no_processes()) else {
         return false;
     };
-    draft.require("hugo", "apt install hugo", file);
+    if !toolchain::add(
+        source,
+        draft,
+        "hugo",
+        (declared::first(source, "hugo", &[]), file),
+    ) {
+        draft.require("hugo", "apt install hugo", file);
+    }
     node::add_packages(source, draft);
     // The site has several hostnames here.
     draft.prepare("hugo --minify --baseURL /", file);

@@ -1,13 +1,20 @@
-//! The language version that a project asks for: in its own file, in the files of `asdf` and `mise`, or as a range.
+//! The versions of a project's tools: what its files declare, and whether a toolchain or the nodes provide that.
+//!
+//! `declared` reads the files that all languages have. `toolchain` adds a tool to the draft. This file chooses among
+//! the nodes' versions for applications that have no toolchains.
 
-mod range;
+pub(crate) mod declared;
+pub(crate) mod toolchain;
 
 use std::collections::BTreeSet;
 
+use common::application::image::Capability;
 use common::fetched_language::FetchableLanguage;
 use common::manifest::runtime;
+use common::toolchain::Tool;
+use common::toolchain::range::{self, Tilde, dotted};
 
-use self::range::Tilde;
+use self::declared::Declared;
 use super::Source;
 use super::draft::{Draft, Language};
 use crate::pattern::{capture, compile};
@@ -19,8 +26,6 @@ const DOCKERFILE: &str = "Dockerfile";
 pub(super) struct VersionSource {
     /// The runtime.
     pub(super) plugin: &'static str,
-    /// The name that `asdf` and `mise` use.
-    pub(super) names: &'static [&'static str],
     /// Files that contain only the version.
     pub(super) files: &'static [&'static str],
     /// How many numbers of a version matter: 2 for `3.11.4`.
@@ -28,41 +33,92 @@ pub(super) struct VersionSource {
 }
 
 impl VersionSource {
-    /// The runtime, in the version that a file names. Otherwise in that of `range`, or the newest one.
+    /// The name of its tool, which is also that of its official image.
+    fn name(&self) -> &'static str {
+        self.plugin.rsplit('.').next().unwrap_or_default()
+    }
+
+    /// The versions that the project declares, the most specific first. `range` is from the language's own files.
+    pub(super) fn declared<'a>(
+        &self,
+        source: &Source<'_>,
+        range: impl IntoIterator<Item = Declared<'a>>,
+    ) -> Vec<Declared<'a>> {
+        let mut all = declared::in_own_files(source, self.files);
+        all.extend(declared::in_shared_files(source, self.name()));
+        all.extend(range);
+        for (requested, _) in all.iter_mut().filter(|_| self.plugin == runtime::JAVA) {
+            // Java 8 was called 1.8.
+            *requested = requested.strip_prefix("1.").unwrap_or(requested).to_owned();
+        }
+        all
+    }
+
+    /// The runtime, in the version that a file names. Otherwise in that of `range`, or the current one.
     pub(super) fn language<'a>(
         &self,
         source: &Source<'_>,
         draft: &mut Draft,
-        range: impl IntoIterator<Item = (String, &'a str)>,
+        range: impl IntoIterator<Item = Declared<'a>>,
         reason: &str,
     ) -> Language {
-        let files = self.files.iter().filter_map(|file| {
-            let text = source.text(file)?;
-            let mut lines = text.lines().map(str::trim);
-            let requested = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
-            Some((requested.to_owned(), *file))
-        });
-        let tools = TOOLS.iter().filter_map(|file| {
-            let text = source.text(file)?;
-            let mut lines = text.lines();
-            Some((lines.find_map(|line| self.in_line(line))?, *file))
-        });
-        // Java 8 was called 1.8.
-        let candidates =
-            files
-                .chain(tools)
-                .chain(range)
-                .map(|(requested, file)| match self.plugin {
-                    runtime::JAVA => (
-                        requested
-                            .strip_prefix("1.")
-                            .unwrap_or(&requested)
-                            .to_owned(),
-                        file,
-                    ),
-                    _ => (requested, file),
-                });
-        let candidates: Vec<(String, &str)> = candidates.collect();
+        let candidates = self.declared(source, range);
+        let first = candidates.first().cloned();
+        self.toolchain(source, draft, first, reason)
+            .unwrap_or_else(|| self.installed(source, draft, candidates, reason))
+    }
+
+    /// The runtime with a toolchain; none if the nodes' program is to be used.
+    pub(super) fn toolchain(
+        &self,
+        source: &Source<'_>,
+        draft: &mut Draft,
+        declared: Option<Declared<'_>>,
+        reason: &str,
+    ) -> Option<Language> {
+        let declared = declared.or_else(|| Some((self.tested_version(source)?, DOCKERFILE)));
+        // The runtime's own version only counts if the toolchain cannot be fetched.
+        let fallback = declared
+            .as_ref()
+            .and_then(|(requested, _)| self.best_match(requested, &self.offered(source)));
+        let version = fallback.unwrap_or_else(|| runtime::LATEST.to_owned());
+        toolchain::add(source, draft, self.name(), (declared, reason))
+            .then(|| Language::new(self.plugin, version, reason))
+    }
+
+    /// The version of the base image with which a new application was tested.
+    fn tested_version(&self, source: &Source<'_>) -> Option<String> {
+        let base = compile(&format!(r"(?mi)^FROM (?:\S+[ /])?{}:([\d.]+)", self.name()));
+        let text = source.text(DOCKERFILE).filter(|_| source.is_planned())?;
+        significant_part(capture(&base, &text)?, self.numbers)
+    }
+
+    /// The complete versions on the nodes, the newest first.
+    fn offered(&self, source: &Source<'_>) -> Vec<Vec<u32>> {
+        let offered = source
+            .runtimes
+            .iter()
+            .filter(|runtime| runtime.plugin == self.plugin);
+        let offered: BTreeSet<Vec<u32>> = offered
+            .map(|runtime| range::numbers(&runtime.version))
+            .collect();
+        // The list also has every abbreviation.
+        let is_complete = |version: &&Vec<u32>| {
+            !offered
+                .iter()
+                .any(|other| other.starts_with(version) && other != *version)
+        };
+        offered.iter().rev().filter(is_complete).cloned().collect()
+    }
+
+    /// The runtime in a version of the nodes.
+    pub(super) fn installed(
+        &self,
+        source: &Source<'_>,
+        draft: &mut Draft,
+        candidates: Vec<Declared<'_>>,
+        reason: &str,
+    ) -> Language {
         if !source.runtimes.is_empty() {
             return self.choose_offered(source, draft, &candidates, reason);
         }
@@ -88,31 +144,15 @@ impl VersionSource {
         candidates: &[(String, &str)],
         reason: &str,
     ) -> Language {
-        let offered = source
-            .runtimes
-            .iter()
-            .filter(|runtime| runtime.plugin == self.plugin);
-        let offered: BTreeSet<Vec<u32>> = offered
-            .map(|runtime| range::numbers(&runtime.version))
-            .collect();
-        // The list also has every abbreviation.
-        let is_complete = |one: &&Vec<u32>| {
-            !offered
-                .iter()
-                .any(|other| other.starts_with(one) && other != *one)
-        };
-        let installed: Vec<&Vec<u32>> = offered.iter().rev().filter(is_complete).collect();
+        let installed = self.offered(source);
         let has = installed
             .iter()
             .map(|version| dotted(version))
             .collect::<Vec<_>>()
             .join(", ");
-        let name = self.plugin.rsplit('.').next().unwrap_or_default();
+        let name = self.name();
         let Some((first, first_file)) = candidates.first() else {
-            let base = compile(&format!(r"(?mi)^FROM (?:\S+[ /])?{name}:([\d.]+)"));
-            let text = source.text(DOCKERFILE).filter(|_| source.is_planned());
-            let tested =
-                text.and_then(|text| significant_part(capture(&base, &text)?, self.numbers));
+            let tested = self.tested_version(source);
             let tested = tested.and_then(|version| self.best_match(&version, &installed));
             let tested = tested.map(|version| Language::new(self.plugin, version, DOCKERFILE));
             return tested.unwrap_or_else(|| Language::latest(self.plugin, reason));
@@ -159,6 +199,9 @@ impl VersionSource {
         let version = significant_part(requested, self.numbers)
             .filter(|_| !requested.contains(['<', '>', '^']));
         let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
+        if source.supports(Capability::Toolchains) && Tool::of_runtime(self.plugin).is_some() {
+            return Some(version);
+        }
         let tool = FetchableLanguage::find(self.plugin, &version)?.fetched_with;
         source
             .runtimes
@@ -169,7 +212,7 @@ impl VersionSource {
 
     /// The newest of the `installed` versions that is allowed, as short as possible, so that updates count too. Failing
     /// that, another patch release of the same version will do.
-    fn best_match(&self, requested: &str, installed: &[&Vec<u32>]) -> Option<String> {
+    fn best_match(&self, requested: &str, installed: &[Vec<u32>]) -> Option<String> {
         let tilde = if self.plugin == runtime::PHP {
             Tilde::LastMayGrow
         } else {
@@ -195,29 +238,7 @@ impl VersionSource {
             installed.iter().find(|version| version.starts_with(short)) == Some(allowed);
         Some(dotted(if is_newest { short } else { allowed }))
     }
-
-    /// `nodejs 20.1.0` of `asdf`, `node = "20"` or `node = ["20", "18"]` of `mise`.
-    fn in_line(&self, line: &str) -> Option<String> {
-        let line = line.split('#').next().unwrap_or_default();
-        let mut parts = line.split(|one: char| one.is_whitespace() || "=[],\"'".contains(one));
-        let mut parts = parts.by_ref().filter(|word| !word.is_empty());
-        let name = parts.next()?;
-        self.names
-            .contains(&name)
-            .then(|| parts.next().map(str::to_owned))?
-    }
 }
-
-fn dotted(numbers: &[u32]) -> String {
-    numbers
-        .iter()
-        .map(u32::to_string)
-        .collect::<Vec<_>>()
-        .join(".")
-}
-
-/// Files of tools that manage versions of all languages.
-const TOOLS: [&str; 3] = [".tool-versions", "mise.toml", ".mise.toml"];
 
 /// The significant part of a version, if the text determines one: `^20.1` and `20.x` are `20`.
 pub(super) fn significant_part(requested: &str, numbers: usize) -> Option<String> {

@@ -43,6 +43,10 @@ pub(crate) struct DeployArguments {
     /// Deploy newer images with the same tags, if there are any. Name the application or its directory.
     #[arg(long, conflicts_with_all = ["branch", "commit", "dir"])]
     pub(crate) pull: bool,
+    /// Build the current release again with the newest patch releases of its tools, and with toolchains instead of the
+    /// nodes' programs. Name the application or its directory.
+    #[arg(long, conflicts_with_all = ["branch", "commit", "dir", "alias", "pull"])]
+    pub(crate) update_tools: bool,
     /// The port on which an image listens [default: the one that it exposes].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,

@@ -1,4 +1,4 @@
-//! `pm deploy --rebuild` and `--pull`: builds the source that the cluster has of the current version.
+//! `pm deploy --rebuild`, `--pull` and `--update-tools`: builds the source that the cluster has of the current version.
 
 use common::api::applications::{REBUILD, RebuildRequest};
 use common::id::ApplicationName;
@@ -17,6 +17,7 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     let request = |confirms| RebuildRequest {
         clean: arguments.clean,
         pull: arguments.pull,
+        update_tools: arguments.update_tools,
         backup: arguments.backup,
         promote: !arguments.no_promote,
         confirms,

@@ -1,12 +1,15 @@
 //! Finds the manifest of a deployment. A project without one is read twice: first alone, to find its name and its
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
+use common::api::runtimes::RuntimeView;
 use common::api::{ApplicationView, runtimes};
+use common::application::image::Capability;
 use common::id::ApplicationName;
-use project::{Approach, ComposeOptions, Existing};
+use common::manifest::runtime::IMAGE;
+use project::{Approach, ComposeOptions, Existing, Toolchains};
 
 use super::source::deploy_action;
-use super::{DeployArguments, find, needs};
+use super::{DeployArguments, find, needs, versions};
 use crate::commands::definitions;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -98,9 +101,14 @@ pub(super) async fn fit_runtimes(
         .approach
         .chosen()
         .unwrap_or_else(|| approach_of(before.as_ref()));
-    let detect = |flags: &ApproachArguments, existing: &Existing| {
+    let toolchains = toolchains(&runtimes, before.as_ref());
+    let detect = |flags: &ApproachArguments, existing: &Existing, available: &[_]| {
         let options = RecognitionOptions {
             runtimes: &runtimes,
+            toolchains: toolchains.map(|toolchains| Toolchains {
+                available,
+                ..toolchains
+            }),
             approach,
             existing: Some(existing).filter(|_| is_planned),
             compose: ComposeOptions {
@@ -111,21 +119,52 @@ pub(super) async fn fit_runtimes(
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
     };
-    let detected = match detect(&arguments.approach, &existing) {
+    let detected = match detect(&arguments.approach, &existing, &[]) {
         Err(error) => {
             existing.start_command = match &arguments.assume_command {
                 None if before.is_some() => start_command(connection, name).await,
                 assumed => assumed.clone(),
             };
-            detect(&arguments.approach, &existing).map_err(|_| error)?
+            detect(&arguments.approach, &existing, &[]).map_err(|_| error)?
         }
         Ok(detected) => detected,
     };
+    let current = toolchains.map_or(&[][..], |toolchains| toolchains.current);
+    let available = versions::look_up(connection, &detected.checked.spec, current).await;
     connection.progress.clear();
     let chosen = arguments
         .approach
         .ask_for_site(&detected.settings.site_choices, &action)?;
-    chosen.map_or(Ok(detected), |flags| detect(&flags, &existing))
+    if chosen.is_none() && available.is_empty() {
+        return Ok(detected);
+    }
+    detect(
+        chosen.as_ref().unwrap_or(&arguments.approach),
+        &existing,
+        &available,
+    )
+}
+
+/// The toolchains of an application; none if the cluster has none, or if it has always used the programs of the nodes.
+fn toolchains<'a>(
+    runtimes: &[RuntimeView],
+    application: Option<&'a ApplicationView>,
+) -> Option<Toolchains<'a>> {
+    let has = |ability: Capability| {
+        runtimes
+            .iter()
+            .any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
+    };
+    let current =
+        application.and_then(|view| view.versions.iter().find(|version| version.is_current));
+    let current = current.map_or(&[][..], |version| &version.tools);
+    let may_begin =
+        has(Capability::Toolchains) && application.is_none_or(|view| !view.uses_installed_tools);
+    (may_begin || current.iter().any(|tool| !tool.is_installed)).then(|| Toolchains {
+        current,
+        available: &[],
+        prefers_installed_at: has(Capability::OwnTools).then(agent::now),
+    })
 }
 
 /// The command that overrides that of `web`. A cluster that is too old to say has none.

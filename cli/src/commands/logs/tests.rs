@@ -52,6 +52,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
             hostnames: Vec::new(),
             instances: instances.collect(),
         }],
+        tools: Vec::new(),
     }
 }
 
@@ -88,6 +89,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         weight: None,
         stopped: None,
         condition: None,
+        uses_installed_tools: false,
     }
 }
 

@@ -16,6 +16,11 @@ use crate::terminal::suggestion::{command_with_yes, typed_application};
 pub(crate) struct UpgradeArguments {
     #[command(flatten)]
     target: ServiceTarget,
+    /// The major version to fetch. The present one gets its newest minor release.
+    ///
+    /// By default, a server that runs a toolchain gets the current version, and others the newest on their node.
+    #[arg(long, value_name = "MAJOR", conflicts_with_all = ["undo", "delete_old"])]
+    to: Option<u32>,
     /// Go back to the version and the data from before the last upgrade.
     #[arg(long)]
     undo: bool,
@@ -51,7 +56,11 @@ pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     if !arguments.yes {
-        let command = format!("service upgrade {} {name}{flag}", application.name);
+        let to = arguments
+            .to
+            .map(|major| format!(" --to {major}"))
+            .unwrap_or_default();
+        let command = format!("service upgrade {} {name}{flag}{to}", application.name);
         let yes_command = command_with_yes(&command, &application.workspace);
         confirm::ask(
             &format!("`{name}` {warning}"),
@@ -71,6 +80,7 @@ pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     }
     let request = UpgradeRequest {
         undo: arguments.undo,
+        to: arguments.to,
     };
     let accepted = connection
         .change(&UPGRADE, names, &request, &action)
@@ -84,12 +94,12 @@ pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     .await?;
     let (_, upgraded) = find(connection, target, &action).await?;
     connection.print(&upgraded.upgraded, |upgraded| match upgraded {
-        Some(upgrade) => format!(
+        Some(upgrade) if *upgraded != service.upgraded => format!(
             "`{name}` now runs {}. To go back, run `pm service upgrade {} {name} --undo`.",
             describe(upgrade),
             typed_application(&application)
         ),
-        None => format!("Changed the major version of `{name}`."),
+        Some(_) | None => format!("`{name}` runs the newest minor release of its version."),
     })
 }
 

@@ -28,6 +28,14 @@ struct Product {
     data: Option<&'static str>,
 }
 
+impl Product {
+    /// The major version in a tag or a version.
+    fn major(&self, version: &str) -> String {
+        let parts = version.trim_start_matches(':').split(['.', '-', '@']);
+        parts.take(self.major_parts).collect::<Vec<_>>().join(".")
+    }
+}
+
 const PRODUCTS: [Product; 3] = [
     Product {
         image: "postgres",
@@ -168,9 +176,11 @@ impl Translation<'_> {
         }
         if let Some(managed) = product.and_then(|product| service::server(product.plugin)) {
             draft.explain(cause, format!("the account of `{name}` is not a superuser; `x-managed: false` in a new application runs the image"));
+            let reference = service.text(&["image"], &self.scope).unwrap_or_default();
+            let database = Database::new(&name, managed.managed, cause);
             draft
                 .databases
-                .push(Database::new(&name, managed.managed, cause));
+                .push(database.with_image(&reference, self.source));
         }
         Ok(Some(found))
     }
@@ -192,6 +202,26 @@ impl Translation<'_> {
         }
     }
 
+    /// The major versions that a managed server could get for an image. None are known without a cluster.
+    fn offered_versions(&self, product: &Product, image: &str) -> Vec<String> {
+        let fetched = Database::new("", product.plugin, "")
+            .with_image(image, self.source)
+            .version;
+        if let Some(major) = fetched.filter(|_| !self.source.runtimes.is_empty()) {
+            return vec![major.to_string()];
+        }
+        let runtime = service::server(product.plugin).map(|server| server.runtime);
+        let runtimes = self
+            .source
+            .runtimes
+            .iter()
+            .filter(|offered| Some(&*offered.plugin) == runtime);
+        let versions = runtimes.map(|offered| product.major(&offered.version));
+        versions
+            .filter(|version| version.starts_with(|first: char| first.is_ascii_digit()))
+            .collect()
+    }
+
     /// Fails with the way in which a managed server would differ.
     fn check_server(
         &self,
@@ -206,26 +236,13 @@ impl Translation<'_> {
         let tag = name
             .strip_prefix(product.image)
             .ok_or("it is not the official image")?;
-        let major = |version: &str| {
-            let parts = version.trim_start_matches(':').split(['.', '-', '@']);
-            parts
-                .take(product.major_parts)
-                .collect::<Vec<_>>()
-                .join(".")
-        };
-        let runtime = service::server(product.plugin).map(|server| server.runtime);
-        let runtimes = self
-            .source
-            .runtimes
-            .iter()
-            .filter(|one| Some(&*one.plugin) == runtime);
-        let versions = runtimes.map(|one| major(&one.version));
-        let versions: Vec<String> = versions
-            .filter(|one| one.starts_with(|first: char| first.is_ascii_digit()))
-            .collect();
+        let versions = self.offered_versions(product, &image);
         if self.is_shared || versions.is_empty() || !self.source.supports(Capability::Network) {
             return Err("no cluster with such a server is known".to_owned());
-        } else if let Some(other) = versions.iter().find(|version| **version != major(tag)) {
+        } else if let Some(other) = versions
+            .iter()
+            .find(|version| **version != product.major(tag))
+        {
             return Err(format!(
                 "the cluster has version {other}, and the file asks for {image}"
             ));

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
+use common::manifest::service::{MONGODB, MYSQL, POSTGRES, POSTGRES_VERSIONS, REDIS, server};
 use common::manifest::variable_name;
 use common::suggestions::SERVICES_MAX;
 
 use super::{Draft, label};
+use crate::Source;
+use crate::pattern::{capture, pattern};
 
 /// The endings of variables that belong to a host's variable, and their credentials. Longer endings come first.
 pub(crate) const PARTS: [(&str, &str); 10] = [
@@ -30,6 +32,8 @@ pub(crate) struct Database {
     pub(crate) plugin: &'static str,
     /// Variables made from its credentials.
     pub(crate) env: BTreeMap<String, String>,
+    /// The major version of PostgreSQL, if the project names one.
+    pub(crate) version: Option<u32>,
     /// False if the file does not show that the application uses it.
     pub(crate) is_used: bool,
     /// The file that it comes from.
@@ -42,9 +46,21 @@ impl Database {
             name: name.to_owned(),
             plugin,
             env: BTreeMap::new(),
+            version: None,
             is_used: true,
             reason: reason.to_owned(),
         }
+    }
+
+    /// Takes the version of PostgreSQL from the tag of its image, such as `16-alpine` or `pg17`.
+    pub(crate) fn with_image(mut self, image: &str, source: &Source<'_>) -> Self {
+        let is_postgres = server(self.plugin).is_some_and(|kind| kind.shared == POSTGRES);
+        if is_postgres && source.toolchains.is_some() {
+            let major = capture(pattern!(r":(?:pg)?(\d{1,2})(?:[.@-][^/]*)?$"), image);
+            let major = major.and_then(|major| major.parse::<u32>().ok());
+            self.version = major.map(|major| major.max(*POSTGRES_VERSIONS.start()));
+        }
+        self
     }
 
     /// The plugin for an image or an add-on, such as `postgres`, `heroku-redis` or `jawsdb`.

@@ -2,6 +2,7 @@
 
 use common::manifest::service;
 use common::plan::PlanItem;
+use common::toolchain::Tool;
 use serde_json::Value;
 
 use super::{APP, Command, Draft, Process, Program};
@@ -12,7 +13,17 @@ impl Draft {
     pub(super) fn plan(&self) -> Vec<PlanItem> {
         let mut plan = Vec::new();
         let mut conclude = |place: &str, text: String| plan.push(PlanItem::conclusion(place, text));
-        if let Some(language) = &self.language {
+        for tool in self.tools.values() {
+            conclude(&tool.reason, tool.summary.clone());
+        }
+        let has_toolchain = |plugin| {
+            Tool::of_runtime(plugin).is_some_and(|tool| self.tools.contains_key(tool.name))
+        };
+        if let Some(language) = self
+            .language
+            .as_ref()
+            .filter(|language| !has_toolchain(language.plugin))
+        {
             let name = language.plugin.rsplit('.').next().unwrap_or_default();
             conclude(
                 &language.reason,
@@ -41,9 +52,13 @@ impl Draft {
         }
         for database in &self.databases {
             let title = service::database(database.plugin).map_or("", |known| known.title);
+            let version = database
+                .version
+                .map(|major| format!(" {major}"))
+                .unwrap_or_default();
             conclude(
                 &database.reason,
-                format!("`{}` is a {title}", database.name),
+                format!("`{}` is a {title}{version}", database.name),
             );
         }
         for (path, reason) in &self.keep {

@@ -52,6 +52,17 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
     for (name, format) in &draft.secrets {
         writeln!(text, "    {name}: {}", quoted(&format.to_string()))?;
     }
+    if !draft.tools.is_empty() {
+        writeln!(text, "  tools:")?;
+    }
+    for (name, tool) in &draft.tools {
+        writeln!(
+            text,
+            "    {name}: {}   # {}",
+            quoted(&tool.wanted),
+            tool.reason
+        )?;
+    }
     if !draft.apt.is_empty() {
         writeln!(text, "  apt:")?;
     }
@@ -141,6 +152,7 @@ fn services(text: &mut String, draft: &Draft) -> fmt::Result {
         plugin,
         env,
         reason,
+        version,
         ..
     } in &draft.databases
     {
@@ -149,6 +161,9 @@ fn services(text: &mut String, draft: &Draft) -> fmt::Result {
             "  - name: {}   # {reason}\n    plugin: {plugin}",
             quoted(name)
         )?;
+        if let Some(version) = version {
+            writeln!(text, "    version: {version}")?;
+        }
         variables(text, "    ", env)?;
     }
     Ok(())

@@ -57,10 +57,14 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         .min_by_key(|(name, _)| (!name.contains("prod"), name.len()));
     let command = match (script, tool) {
         (_, None) if storage == Storage::Files => return,
-        (Some((name, _)), _) => Command::new(format!("npm run {}", quoted(name)), "package.json"),
-        (None, Some((used, Migration { command, .. }))) => {
-            Command::new(used.command(command), &used.file)
-        }
+        (Some((name, _)), _) => Command::new(
+            draft.with_package_manager(&format!("npm run {}", quoted(name))),
+            "package.json",
+        ),
+        (None, Some((used, Migration { command, .. }))) => Command::new(
+            draft.with_package_manager(&used.command(command)),
+            &used.file,
+        ),
         (None, None) => return add_schema(survey, storage, draft),
     };
     // Its tables may be those of another application, or of production while this is a preview.

@@ -2,10 +2,12 @@
 //! compiled.
 
 use common::manifest::runtime;
+use common::toolchain::Tool;
 
 use crate::dependencies::{Dependencies, Dependency, included};
 use crate::draft::{Draft, Language};
 use crate::pattern::compile;
+use crate::version::toolchain;
 use crate::{Source, apt};
 
 /// The minor version of the Python 3 that the first column below is for.
@@ -88,6 +90,27 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
     let Some((limit, file)) = limits.min() else {
         return;
     };
+    if let Some((tool, added)) =
+        Tool::of_runtime(runtime::PYTHON).and_then(|tool| Some((tool, draft.tools.get(tool.name)?)))
+    {
+        // Only a range is narrowed, and a running application keeps its version.
+        let is_open = [u32::MAX, limit]
+            .iter()
+            .all(|minor| tool.allows(&added.wanted, &[3, *minor, u32::MAX]));
+        if is_open
+            && source
+                .toolchains
+                .is_some_and(|known| known.current.is_empty())
+        {
+            toolchain::add(
+                source,
+                draft,
+                tool.name,
+                (Some((format!("3.{limit}"), file)), file),
+            );
+        }
+        return;
+    }
     let installed = source
         .runtimes
         .iter()

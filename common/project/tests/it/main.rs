@@ -16,3 +16,5 @@ mod languages;
 mod needs;
 #[cfg(test)]
 mod projects;
+#[cfg(test)]
+mod toolchains;

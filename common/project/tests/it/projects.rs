@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Unknown, recognise};
+use project::{
+    Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown, recognise,
+};
 
 pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
     detect_on(files, &[])
@@ -34,9 +36,19 @@ pub(crate) fn detect_with(
     detect_for(
         files,
         runtimes,
-        (approach, existing),
+        (approach, existing, None),
         ComposeOptions::default(),
     )
+}
+
+pub(crate) fn detect_with_toolchains(
+    files: &[(&str, &str)],
+    runtimes: &[RuntimeView],
+    toolchains: Toolchains<'_>,
+) -> DetectedProject {
+    let existing = Existing::default();
+    let application = (Approach::Language, Some(&existing), Some(toolchains));
+    detect_for(files, runtimes, application, ComposeOptions::default()).unwrap()
 }
 
 pub(crate) fn detect_compose(
@@ -44,13 +56,13 @@ pub(crate) fn detect_compose(
     runtimes: &[RuntimeView],
     compose: ComposeOptions<'_>,
 ) -> Result<DetectedProject, Unknown> {
-    detect_for(files, runtimes, (Approach::Compose, None), compose)
+    detect_for(files, runtimes, (Approach::Compose, None, None), compose)
 }
 
 fn detect_for(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
-    (approach, existing): (Approach, Option<&Existing>),
+    (approach, existing, toolchains): (Approach, Option<&Existing>, Option<Toolchains<'_>>),
     compose: ComposeOptions<'_>,
 ) -> Result<DetectedProject, Unknown> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
@@ -60,6 +72,7 @@ fn detect_for(
         paths: &paths,
         read: &read,
         runtimes,
+        toolchains,
         has_entries: &|path| paths.iter().any(|one| one.starts_with(&format!("{path}/"))),
         parse_variables: |text| {
             let pairs = text.lines().filter_map(|line| line.split_once('='));

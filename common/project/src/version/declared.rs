@@ -1,0 +1,144 @@
+//! The versions that a project declares in files: those of one tool, and those of `asdf`, `mise` and SDKMAN.
+
+use common::toolchain::{ANY, range};
+
+use crate::pattern::{capture, pattern};
+use crate::{Source, toml_text};
+
+/// A version or a range as it is written, and the file that has it.
+pub(crate) type Declared<'a> = (String, &'a str);
+
+/// The file with the exact versions that `mise` has installed.
+const MISE_LOCK: &str = "mise.lock";
+/// Files with a line for each tool.
+const SHARED_FILES: [&str; 6] = [
+    ".tool-versions",
+    "mise.toml",
+    ".mise.toml",
+    ".config/mise.toml",
+    "mise/config.toml",
+    ".sdkmanrc",
+];
+/// Other names of tools in those files.
+const ALIASES: [(&str, &str); 4] = [
+    ("node", "nodejs"),
+    ("go", "golang"),
+    ("dotnet", "dotnet-core"),
+    ("hugo", "hugo-extended"),
+];
+/// The names of Node.js's long-term releases, as in `lts/iron`.
+const CODE_NAMES: [(&str, &str); 6] = [
+    ("fermium", "14"),
+    ("gallium", "16"),
+    ("hydrogen", "18"),
+    ("iron", "20"),
+    ("jod", "22"),
+    ("krypton", "24"),
+];
+
+/// The versions in files that contain nothing else.
+pub(super) fn in_own_files<'a>(source: &Source<'_>, files: &[&'a str]) -> Vec<Declared<'a>> {
+    let found = files.iter().filter_map(|file| {
+        let text = source.text(file)?;
+        let mut lines = text.lines().map(str::trim);
+        let requested = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
+        Some((requested.to_owned(), *file))
+    });
+    found.collect()
+}
+
+/// The versions of a tool in the files that all tools share.
+pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'static>> {
+    let alias = ALIASES
+        .iter()
+        .find(|(name, _)| *name == tool)
+        .map(|(_, alias)| *alias);
+    let lock = source
+        .text(MISE_LOCK)
+        .filter(|_| source.toolchains.is_some());
+    let locked =
+        lock.and_then(|text| Some((toml_text(&text, &["tools", tool, "version"])?, MISE_LOCK)));
+    let listed = SHARED_FILES.into_iter().filter_map(|file| {
+        let text = (source.read)(file)?;
+        let mut lines = text.lines().filter_map(name_and_version);
+        let (_, version) = lines.find(|(name, _)| *name == tool || Some(*name) == alias)?;
+        Some((version.to_owned(), file))
+    });
+    locked.into_iter().chain(listed).collect()
+}
+
+/// The first version that a tool's own files or the shared ones declare.
+pub(crate) fn first<'a>(
+    source: &Source<'_>,
+    tool: &str,
+    files: &[&'a str],
+) -> Option<Declared<'a>> {
+    in_own_files(source, files)
+        .into_iter()
+        .chain(in_shared_files(source, tool))
+        .next()
+}
+
+/// `nodejs 20.1.0` of `asdf`; `node = "20"`, `node = ["20", "18"]` or `node = { version = "20" }` of `mise`.
+fn name_and_version(line: &str) -> Option<(&str, &str)> {
+    let line = line.split('#').next().unwrap_or_default();
+    let words =
+        line.split(|character: char| character.is_whitespace() || "=[]{},\"'".contains(character));
+    let mut words = words.filter(|word| !["", "version"].contains(word));
+    words.next().zip(words.next())
+}
+
+/// The request for a declared version, without the names of vendors and builds. None if it names no release.
+pub(crate) fn normalize(declared: &str) -> Option<String> {
+    let text = declared
+        .trim()
+        .to_ascii_lowercase()
+        .replace(['"', '\''], " ");
+    if super::is_any(&text) && !text.starts_with('>') {
+        return Some(ANY.to_owned());
+    }
+    if let Some((_, series)) = CODE_NAMES
+        .iter()
+        .find(|(name, _)| text.strip_prefix("lts/") == Some(name))
+    {
+        return Some((*series).to_owned());
+    }
+    // A Gemfile may continue with options, such as `patchlevel: "20"`.
+    let text = pattern!(r",?\s*(#|:?[a-z_]+:|:[a-z]).*").replace(&text, "");
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let is_range = text.contains(['<', '>', '^', '~', '|', '=', '*', ' ']);
+    let request = match capture(pattern!(r"^(?:[a-z]+(?:64-|-)?)*(\d+(?:\.\d+)*)"), &text) {
+        Some(version) if !is_range && !text.starts_with("nightly") => version,
+        Some(_) | None => &text,
+    };
+    range::is_valid(request).then(|| request.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_versions_become_requests() {
+        for (declared, expected) in [
+            ("python-3.11.4", Some("3.11.4")),
+            ("V20.1.0", Some("20.1.0")),
+            ("20.x", Some("20")),
+            ("lts/Iron", Some("20")),
+            ("lts/*", Some("latest")),
+            ("stable", Some("latest")),
+            ("temurin-17.0.1+12", Some("17.0.1")),
+            ("temurin64-21.0.1", Some("21.0.1")),
+            ("21.0.2-tem", Some("21.0.2")),
+            ("1.18.4-otp-27", Some("1.18.4")),
+            ("3.1.2p20", Some("3.1.2")),
+            (r#"3.3.5", patchlevel: "20"#, Some("3.3.5")),
+            (r#">= 3.2", "< 4"#, Some(">= 3.2 , < 4")),
+            ("^20.19 || >=22.12", Some("^20.19 || >=22.12")),
+            ("nightly-2026-01-01", None),
+            ("$(reboot) 1", None),
+        ] {
+            assert_eq!(normalize(declared).as_deref(), expected, "{declared}");
+        }
+    }
+}
