@@ -144,6 +144,8 @@ impl DevProcess {
             .args(["--instance-ports", &self.instance_ports()])
             .env("XDG_CONFIG_HOME", self.config_home())
             .env("PM_HOST_DIRECTORIES", host_directories)
+            // Tests of toolchains override this with the flag.
+            .env("PM_TOOLCHAINS", "off")
             .stdin(Stdio::null())
             .stdout(log.try_clone().context("sharing the output file")?)
             .stderr(log);

@@ -192,6 +192,7 @@ impl Machine {
         command
             .env("XDG_CONFIG_HOME", self.directory.join("config"))
             .env("PM_HOST_DIRECTORIES", host_directories)
+            .env("PM_TOOLCHAINS", "off")
             .env(host::INTERVALS_VARIABLE, "archive=5000")
             .stdin(Stdio::null())
             .stdout(output.try_clone().context("sharing the output file")?)

@@ -132,6 +132,8 @@ pub const DEBIAN_13_SERVER: Need = new(
 );
 /// The programs of a server with buckets, accounts and DNS zones.
 pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));
+/// The installer of toolchains: its wheels in `wheels`, and its module in `lib`.
+pub const RATTLER: Need = new("py-rattler", INSTALL, || cached("rattler"));
 /// The program that writes a client from the API's document.
 pub const CLIENT_GENERATOR: Need = new("openapi-python-client", INSTALL, || {
     cached("openapi-python-client/bin/openapi-python-client")

@@ -121,6 +121,8 @@ mod templates;
 #[cfg(test)]
 mod test_runner;
 #[cfg(test)]
+mod toolchains;
+#[cfg(test)]
 mod typing;
 #[cfg(test)]
 mod upgrade;

@@ -17,15 +17,7 @@ async fn run(servers: &Servers, steps: &str) -> Result<()> {
         "number={number} count={} packaging={PACKAGING}",
         network.machines() - 2
     );
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up/rented.sh");
-    for step in steps.split_whitespace() {
-        let started = std::time::Instant::now();
-        let output = servers
-            .run(&format!("{variables}; . {script}; {step}"))
-            .await?;
-        println!("--- {step}: {:?}\n{output}", started.elapsed());
-    }
-    Ok(())
+    servers.run_steps("rented.sh", &variables, steps).await
 }
 
 async fn rent(count: u8, system: System) -> Result<Servers> {

@@ -1,20 +1,11 @@
 # The steps of rented.rs. After the $count servers, one namespace is the provider's NAT for the first server, and one is
 # the outside: a visitor, and the name server of example.test.
-set -euo pipefail
-shopt -s inherit_errexit
-trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&2' ERR
-set -E
+. "${BASH_SOURCE%/*}/../checks.sh"
 net=198.18.$number nat=$((count + 1)) outside=$((count + 2))
 public=$net.$nat
 key=c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=
 
 on() { ip netns exec "pmt$number-$1" "${@:2}"; }
-# Shows its input, which must contain the text.
-has() { tee -a /dev/stderr | grep -cF -- "$1" >/dev/null; }
-# The time between two looks at a condition.
-pause() { sleep 0.2; }
-fails() { ! "$@" 2>&1; }
-equal() { [ "$1" = "$2" ] || { echo "expected '$2', found '$1'" >&2 && false; }; }
 connects() { on $outside timeout 2 bash -c ": </dev/tcp/$1/$2" 2>/dev/null; }
 visit() { on $outside curl -fsSk --noproxy '*' --connect-to "::$public:" -b jar -c jar "$@"; }
 records() { kdig @$net.$outside +short web.shop.default.apps.example.test "$1" | sort | xargs; }

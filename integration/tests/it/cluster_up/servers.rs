@@ -133,6 +133,19 @@ impl Servers {
         self.computer().run(line).await
     }
 
+    /// Runs each of these functions of a script in this directory, after some assignments of variables.
+    pub(super) async fn run_steps(&self, script: &str, variables: &str, steps: &str) -> Result<()> {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up");
+        for step in steps.split_whitespace() {
+            let started = std::time::Instant::now();
+            let output = self
+                .run(&format!("{variables}; . {directory}/{script}; {step}"))
+                .await?;
+            println!("--- {step}: {:?}\n{output}", started.elapsed());
+        }
+        Ok(())
+    }
+
     /// The hostname of a cluster that begins on this machine.
     pub(super) fn hostname(&self, machine: u8) -> String {
         hostname(&self.network, machine)

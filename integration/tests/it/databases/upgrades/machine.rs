@@ -118,7 +118,7 @@ impl Machine {
     pub(super) async fn start_upgrade(&self, undo: bool) -> Result<u64> {
         let shop = self.dev.application("shop").await?.id;
         let (client, names) = (self.dev.client()?, (shop, ServiceName::parse("db")?));
-        let request = UpgradeRequest { undo };
+        let request = UpgradeRequest { undo, to: None };
         Ok(client.change(&UPGRADE, names, &request, None).await?.order)
     }
 

@@ -1,0 +1,98 @@
+"""A mirror of conda-forge, npm and Debian for test servers: `mirror.py ADDRESS CACHE`. Prints its port.
+
+Packages never change, so they are kept in the cache. Lists of packages are fetched again by each mirror.
+"""
+
+import functools
+import hashlib
+import http.server
+import os
+import subprocess
+import sys
+import threading
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import rattler
+
+PACKAGES = (".conda", ".tar.bz2", ".tgz", ".deb")
+CACHE = Path(sys.argv[2])
+
+
+@functools.cache
+def origin(name: str) -> str:
+    """Returns the URL that this machine uses for a registry."""
+    if name == "conda-forge":
+        return rattler.Channel(name).base_url
+    command = {
+        "npm": ["npm", "config", "get", "registry"],
+        "debian": ["apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)", "Component: main"],
+    }[name]
+    urls = subprocess.check_output(command, text=True).split()
+    return next((url for url in urls if url.endswith("/debian/")), urls[0])
+
+
+@functools.cache
+def download_list(url: str, accept: str) -> bytes:
+    """Downloads a list of packages once."""
+    return download(url, accept)
+
+
+def download(url: str, accept: str) -> bytes:
+    """Downloads a file."""
+    with urllib.request.urlopen(urllib.request.Request(url, headers={"Accept": accept})) as response:
+        return response.read()
+
+
+def download_package(url: str) -> bytes:
+    """Reads a package from the cache, after downloading it if necessary."""
+    path = CACHE / hashlib.sha256(url.encode()).hexdigest()
+    if not path.exists():
+        partial = path.with_suffix(f".{os.getpid()}-{threading.get_ident()}")
+        partial.write_bytes(download(url, "*/*"))
+        partial.rename(path)
+    return path.read_bytes()
+
+
+class Mirror(http.server.BaseHTTPRequestHandler):
+    """Serves `/REGISTRY/PATH`."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_HEAD(self) -> None:
+        """Sends the head of a file, and keeps its content for `do_GET`."""
+        _, name, path = self.path.split("/", 2)
+        try:
+            url, status = origin(name) + path, 200
+            if url.endswith(PACKAGES):
+                self.content = download_package(url)
+            else:
+                self.content = download_list(url, self.headers.get("Accept", "*/*"))
+                if name == "npm":
+                    own = f"http://{self.headers['Host']}/npm/"
+                    self.content = self.content.replace(origin(name).encode(), own.encode())
+        except urllib.error.HTTPError as error:
+            status, self.content = error.code, b""
+        except KeyError:
+            status, self.content = 404, b""
+        self.send_response(status)
+        if name == "npm" and not path.endswith(PACKAGES):
+            self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(self.content)))
+        self.end_headers()
+
+    def do_GET(self) -> None:
+        """Sends a file."""
+        self.do_HEAD()
+        self.wfile.write(self.content)
+
+    def log_message(self, *_: object) -> None:
+        """Prints nothing."""
+
+
+http.server.ThreadingHTTPServer.request_queue_size = 256
+CACHE.mkdir(exist_ok=True)
+server = http.server.ThreadingHTTPServer((sys.argv[1], 0), Mirror)
+print(server.server_port, flush=True)
+server.serve_forever()
