@@ -27,6 +27,7 @@ use common::id::{Generation, NodeId};
 use common::time::Timestamp;
 
 use crate::node_reports::NodeReports;
+use crate::nodes::Requirements;
 use crate::records::nodes::NodeRecord;
 use crate::state::State;
 
@@ -102,9 +103,6 @@ impl Candidate {
 /// A number for each zone, in the order of their first appearance.
 type Zone = usize;
 
-/// The requirements of a type: runtime, version, tags as JSON, zone, and the node that has its files.
-type Request = (String, String, String, Option<String>, Option<String>);
-
 /// The suitable nodes for a request, by zone, the least burdened first.
 ///
 /// A stored burden may be too small, because burdens grow during a plan. It is corrected when the node's turn comes.
@@ -132,7 +130,7 @@ pub(crate) struct PlacementRequest<'a> {
 pub(crate) struct Candidates {
     nodes: BTreeMap<NodeId, Candidate>,
     zones: BTreeMap<Option<String>, Zone>,
-    suitable: BTreeMap<Request, SuitableNodes>,
+    suitable: BTreeMap<Requirements, SuitableNodes>,
     /// Nodes that the last plan chose, whether or not it was applied.
     chosen: BTreeSet<NodeId>,
 }

@@ -253,6 +253,39 @@ pub(crate) fn suits(description: &NodeDescription, spec: &InstanceTypeSpec) -> b
             .is_none_or(|zone| description.zone.as_ref() == Some(zone))
 }
 
+/// Everything that [`suits`] reads from a type. Types with equal requirements suit the same nodes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Requirements {
+    plugin: String,
+    /// None if a toolchain provides the language.
+    version: Option<String>,
+    /// The architecture of each tool; none if it has no toolchain yet.
+    architectures: Vec<Option<String>>,
+    ability: Option<&'static str>,
+    /// As JSON.
+    tags: String,
+    zone: Option<String>,
+    node: Option<String>,
+}
+
+impl Requirements {
+    pub(crate) fn of(spec: &InstanceTypeSpec) -> Self {
+        let (runtime, placement) = (&spec.runtime, &spec.placement);
+        let toolchains = runtime.tools.iter().map(|tool| tool.toolchain.as_ref());
+        Self {
+            plugin: runtime.plugin.to_string(),
+            version: (!runtime.has_own_language()).then(|| runtime.version.clone()),
+            architectures: toolchains
+                .map(|toolchain| Some(toolchain?.architecture.clone()))
+                .collect(),
+            ability: ability_for(spec).map(Capability::version),
+            tags: serde_json::to_string(&placement.tags).unwrap_or_default(),
+            zone: placement.zone.clone(),
+            node: placement.node.clone(),
+        }
+    }
+}
+
 /// Refuses a version that no node could run or build, and lists the alternatives.
 pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
     check_abilities(state, spec)?;

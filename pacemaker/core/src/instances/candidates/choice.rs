@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::application::InstanceTypeSpec;
 use common::id::{Generation, NodeId};
 
-use super::{Candidate, Candidates, NodeLoad, PlacementRequest, Request, SuitableNodes, Zone};
+use super::{Candidate, Candidates, NodeLoad, PlacementRequest, SuitableNodes, Zone};
 use crate::node_reports::NodeReports;
-use crate::nodes::suits;
+use crate::nodes::{Requirements, suits};
 use crate::state::State;
 
 /// Kinds of requests to remember: more than the combinations of runtimes, tags and zones that are in use at a time.
@@ -29,7 +29,7 @@ impl Candidates {
                 }
             }
         }
-        let request = request(placement.spec);
+        let request = Requirements::of(placement.spec);
         let mut suitable = match self.suitable.remove(&request) {
             Some(suitable) => suitable,
             None => self.suitable_nodes(state, placement.spec),
@@ -217,19 +217,4 @@ struct Score {
     in_zone: usize,
     load: NodeLoad,
     node: NodeId,
-}
-
-fn request(spec: &InstanceTypeSpec) -> Request {
-    let tags = if spec.placement.tags.is_empty() {
-        String::new()
-    } else {
-        serde_json::to_string(&spec.placement.tags).unwrap_or_default()
-    };
-    (
-        spec.runtime.plugin.to_string(),
-        spec.runtime.version.clone(),
-        tags,
-        spec.placement.zone.clone(),
-        spec.placement.node.clone(),
-    )
 }
