@@ -2,6 +2,7 @@
 
 use common::api::standby::StandbyView;
 use common::id::NodeId;
+use common::instance::InstanceState;
 use common::replication::ServerStage;
 use common::time::Span;
 
@@ -45,12 +46,29 @@ impl Pair<'_> {
         })
     }
 
+    /// True if a live node has not started its server yet. It may be downloading a toolchain, and reports a failure.
+    fn is_getting_programs(&self, node: NodeId) -> bool {
+        let version = self.server.current_version().into_iter();
+        let mut instances = version.flat_map(|version| self.state.instances_of(version));
+        !self.state.is_silent(node)
+            && instances.any(|instance| {
+                let is_early = matches!(
+                    instance.seen.state,
+                    InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting
+                );
+                instance.node == node && instance.assigned && is_early
+            })
+    }
+
     fn server_problem(&self, role: &str, node: NodeId) -> Option<String> {
         if self.seen.unhealthy_for(node) < self.state.settings().node_ttl {
             return None;
         }
         let server = format!("the {role} on {}", self.state.describe_node(node));
         let Some(status) = self.seen.status(node) else {
+            if node != self.primary && self.is_getting_programs(node) {
+                return None;
+            }
             let is_old = node == self.primary
                 && self.record.standby.is_none()
                 && !self.state.is_silent(node);
