@@ -12,6 +12,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use common::manifest::service::ADMINISTRATOR;
+use common::toolchain::PROGRAMS_CREDENTIAL;
 use common::wal_archive::FilePart;
 use flate2::bufread::MultiGzDecoder;
 use rustix::process::{Pid, Signal, kill_process};
@@ -193,13 +194,13 @@ impl TemporaryServer {
         run(psql.stdin(input("ALTER ROLE :\"owner\" LOGIN;")?))?;
         let services = json!({ "db": {
             "protocol": "pgsql", "hostname": SOCKETS, "port": 5432, "username": database, "database": database,
+            PROGRAMS_CREDENTIAL: self.program.with_file_name(""),
         }});
         let mut client = Command::new(env::current_exe()?);
         client
             .args(["service", "client", "backup", "db"])
             .current_dir(&self.data);
         client.env("PM_SERVICES", services.to_string());
-        client.env("PATH", self.program.with_file_name(""));
         if client.status()?.success() {
             return Ok(());
         }

@@ -141,7 +141,7 @@ recover_a_moment() {
     pm deploy blog
     sql blog "create table notes (text text); insert into notes values ('a'), ('B')"
     equal "$(sql blog "select string_agg(text, '' order by text) from notes")" aB
-    pm service backup blog db
+    pm service backup blog db --every 1d
     until pm service show blog | grep 'takes any time'; do pause; done
     moment=$(date -u -d '+1 second' +%FT%TZ)
     until [[ $(date -u +%FT%TZ) > $moment ]]; do pause; done
