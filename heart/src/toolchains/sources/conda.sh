@@ -28,7 +28,7 @@ install_version() {
     # The bytecode in the packages is out of date, and could never be replaced in a read-only directory.
     python) bin/python -m compileall -qq -f -j 0 -x '/(tests?|idlelib|lib2to3)/' "lib/python${VERSION%.*}" || echo 'some modules have no bytecode' ;;
     # A mirror that the node names there applies to builds, as with the node's own npm.
-    nodejs) mkdir -p etc && ln -sf /etc/npmrc etc/npmrc ;;
+    nodejs) echo globalconfig=/etc/npmrc > lib/node_modules/npm/npmrc ;;
     dotnet) ln -sf ../lib/dotnet/dotnet bin/dotnet ;;
     esac
 }

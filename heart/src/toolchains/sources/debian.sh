@@ -48,8 +48,8 @@ install_version() {
     cp -a --parents "$libraries" usr/lib/php usr/share/php usr/bin/{"php$series",composer} "usr/sbin/php-fpm$series" "$root"
     [ ! -d "${libraries#usr/}" ] || cp -a --remove-destination "${libraries#usr/}"/. "$root/$libraries"
     rm -rf "${root:?}/$libraries"/{perl*,systemd}
-    # Composer's files name each other by their usual paths.
-    grep -rlZ /usr/share/php "$root/usr/share/php" "$root/usr/bin/composer" | xargs -0r sed -i "s,/usr/share/php,$root&,g"
+    # Composer's files name each other by their usual paths, except in Debian 12.
+    { grep -rlZ /usr/share/php "$root/usr/share/php" "$root/usr/bin/composer" || [ $? = 1 ]; } | xargs -0r sed -i "s,/usr/share/php,$root&,g"
 
     cp "usr/lib/php/$series/php.ini-production" "$PREFIX/php.ini"
     cp "usr/lib/php/$series/php.ini-production.cli" "$PREFIX/php-cli.ini"

@@ -14,6 +14,7 @@ install_version() {
     [[ $VERSION = [01].* ]] || set -- "${2:-$1}"
     # The scripts of Bun and pnpm put their program for this machine in place. Later versions of npm must be told to run them.
     npm_config_allow_scripts=$1 npm install --global --no-fund --no-audit --prefix "$PREFIX" "$1@$VERSION" > /dev/null
+    [ "$program" != npm ] || echo globalconfig=/etc/npmrc > "$PREFIX/lib/node_modules/npm/npmrc"
     # Others will use it too, so it must not be a remnant of an installation with an old Node.js.
     "$PREFIX/bin/$program" --version > /dev/null
 }
