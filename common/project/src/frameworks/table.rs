@@ -16,7 +16,7 @@ const TRUST_ROUTER: (&str, &str) = ("FORWARDED_ALLOW_IPS", "*");
 const ALL_ADDRESSES: (&str, &str) = ("HOST", "0.0.0.0");
 
 /// Puts SvelteKit's adapter for Node.js in the place of the one for another platform, in the build only.
-const SVELTE_ADAPTER: &str = r#"npm install --prefix .adapter --legacy-peer-deps @sveltejs/adapter-node@$(node -p "({1: 1, 2: 5})[parseInt(require('./node_modules/@sveltejs/kit/package.json').version)] || 'latest'") && for one in node_modules/@sveltejs/adapter-*; do rm -r "$one" && ln -s ../../.adapter/node_modules/@sveltejs/adapter-node "$one"; done"#;
+const SVELTE_ADAPTER: &str = r#"npm install --prefix .adapter --legacy-peer-deps @sveltejs/adapter-node@$(node -p "({1: 1, 2: 5})[parseInt(require('./node_modules/@sveltejs/kit/package.json').version)] || 'latest'"); for one in node_modules/@sveltejs/adapter-*; do rm -r "$one" && ln -s ../../.adapter/node_modules/@sveltejs/adapter-node "$one"; done"#;
 
 /// Creates the tables that are missing, as `db.create_all()` does below `if __name__ == "__main__"`.
 const FLASK_TABLES: &str = r#"python -c "import flask.cli as cli; app = cli.ScriptInfo().load_app(); app.app_context().push(); db = app.extensions['sqlalchemy']; getattr(db, 'db', db).create_all()""#;
