@@ -156,7 +156,13 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
     };
     advise_on_versions(&servers, progress);
     ports::advise(&servers, &hostname, progress).await;
-    report::print(&connection, &servers[0], &hostname, arguments).await?;
+    Box::pin(report::print(
+        &connection,
+        &servers[0],
+        &hostname,
+        arguments,
+    ))
+    .await?;
     is_complete
         .then_some(())
         .ok_or_else(CommandError::problems_found)
