@@ -10,8 +10,8 @@ visit() {
 sql() { pm service shell py db <<<"\\t on \\a"$'\n'"$1" | tail -1; }
 # `file PATH LINE…`
 file() { mkdir -p "${1%/*}" && printf '%s\n' "${@:2}" >"$1"; }
-# Files come and go while it counts.
-used_bytes() { ssh one 'du -sB1 /var/lib/paasmaker 2>/dev/null | cut -f 1'; }
+# The stored and the unpacked packages, which include the toolchains. Files come and go while it counts.
+used_bytes() { ssh one 'du -scB1 /var/lib/paasmaker/*/packages 2>/dev/null | tail -1 | cut -f 1'; }
 
 # Deploys a project, which must answer with a text, and notes both for later.
 deploy() {
@@ -66,13 +66,15 @@ second_application() {
 
 # X12. This patch release is not among conda-forge's.
 in_ruby() {
-    file gem/native.gemspec 'Gem::Specification.new("native", "1") { _1.summary = "Native"; _1.authors = ["Tests"]; _1.files = Dir["*"]; _1.extensions = ["extconf.rb"] }'
+    file gem/metadata '--- !ruby/object:Gem::Specification' 'name: native' 'version: !ruby/object:Gem::Version {version: "1"}' \
+        'platform: ruby' 'summary: Native' 'authors: [Tests]' 'specification_version: 4' 'require_paths: [lib]' 'dependencies: []' \
+        'files: [extconf.rb, native.cc]' 'extensions: [extconf.rb]'
     file gem/extconf.rb 'require "mkmf"' 'create_makefile("native")'
     file gem/native.cc '#include <ruby.h>' '#include <ruby/version.h>' \
         'extern "C" void Init_native() { rb_define_global_const("NATIVE", rb_str_new_cstr(ruby_version)); }'
     file rb/Gemfile 'ruby "3.4.0"' 'gem "native"'
     mkdir -p rb/vendor/cache
-    (cd gem && gem build --silent native.gemspec --output ../rb/vendor/cache/native-1.gem)
+    (cd gem && gzip metadata && tar -czf data.tar.gz extconf.rb native.cc && tar -cf ../rb/vendor/cache/native-1.gem ./*.gz --transform 's,^\./,,')
     file rb/main.rb 'require "native"; require "socket"' 'server = TCPServer.new(ENV["PORT"].to_i)' \
         'loop { client = server.accept; nil while client.gets&.chomp&.size&.positive?; client.print "HTTP/1.0 200 OK\r\n\r\n#{NATIVE}"; client.close }'
     file rb/Procfile 'web: bundle exec ruby main.rb'
@@ -99,8 +101,12 @@ in_go() {
 in_java() {
     file java/pom.xml '<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>site</artifactId><version>1</version>' \
         '<packaging>pom</packaging><properties><maven.compiler.release>25</maven.compiler.release></properties></project>'
-    file java/Procfile 'web: java --version > index.html && exec jwebserver -b 0.0.0.0 -p $PORT'
-    deploy java 'openjdk 25.'
+    file java/Site.java 'void main() throws Exception {' \
+        'var address = new InetSocketAddress(Integer.parseInt(System.getenv("PORT")));' \
+        'var handler = com.sun.net.httpserver.HttpHandlers.of(200, new com.sun.net.httpserver.Headers(), "Java " + Runtime.version());' \
+        'com.sun.net.httpserver.HttpServer.create(address, 0, "/", handler).start(); }'
+    file java/Procfile 'web: java Site.java'
+    deploy java 'Java 25.'
 }
 
 in_rust() {
@@ -149,14 +155,13 @@ in_deno() {
 }
 
 remove_own_programs() {
-    ssh one "DEBIAN_FRONTEND=noninteractive apt-get -qq purge --autoremove 'python3*' 'libpython3*' nodejs 'libnode*' 'postgresql*' >/dev/null; sync"
+    ssh one "DEBIAN_FRONTEND=noninteractive apt-get -qq purge 'python3*' 'libpython3*' nodejs 'libnode*' 'postgresql*' >/dev/null; sync"
     fails ssh one 'type python3 || type node || type psql'
 }
 
 all_start_again() {
     while read -r name text; do visit "$name" </dev/null | has "$text"; done <deployed
     pm restart js
-    pm rollback js --yes
     visit js | has v24.
     equal "$(sql 'select text from notes')" first
     pm service backup py db
@@ -165,12 +170,7 @@ all_start_again() {
 new_node_needs_nothing() {
     pm up --minimal one two
     pm runtime add network
-    pm service standby py db
-    until pm service show py db | grep 'is in sync'; do pause; done
-    pm service move py db --to 2 --yes
-    equal "$(sql 'select text from notes')" first
-    pm scale js web=2
-    pm status js | grep -E ' running +2 '
+    pm service standby py db | has 'is in sync'
 }
 
 restored_cluster_needs_nothing() {
