@@ -12,6 +12,7 @@ use common::id::{
     ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId,
     PluginName, RunId, ServiceName, TokenId, VersionNumber, WorkspaceStub,
 };
+use common::toolchain::tools::TOOLS;
 use common::user::UserName;
 use schemars::SchemaGenerator;
 use serde_json::{Value, json};
@@ -83,6 +84,9 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
             return json!({ "type": "integer", "minimum": 0 });
         }
         "registry" => return json!({ "type": "string", "pattern": "^[-.A-Za-z0-9]+(:[0-9]+)?$" }),
+        "tool" => {
+            return json!({ "type": "string", "enum": TOOLS.iter().map(|tool| tool.name).collect::<Vec<_>>() });
+        }
         "completed" | "follow" | "wait" => return json!({ "type": "boolean" }),
         // Every value can be written as text.
         _ => return json!({ "type": "string" }),
