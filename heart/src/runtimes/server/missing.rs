@@ -37,8 +37,12 @@ pub(crate) fn watch_programs(
             let assignment: Option<Arc<Assignment>> = assignments.borrow().clone();
             let directories = directories.clone();
             let checked = tokio::task::spawn_blocking(move || {
-                let instances = assignment.iter().flat_map(|one| &one.instances);
-                let missing = instances.filter_map(|one| check(one, &directories, &mut known));
+                let all = assignment
+                    .as_ref()
+                    .map_or(&[][..], |assignment| &assignment.instances);
+                let missing = all
+                    .iter()
+                    .filter_map(|instance| check(instance, all, &directories, &mut known));
                 let missing: Vec<MissingProgram> = missing.collect();
                 (missing, known)
             });
@@ -53,9 +57,11 @@ pub(crate) fn watch_programs(
     receiver
 }
 
-/// The program that an instance lacks, if it is a managed server.
+/// The program that an instance lacks, if it is a managed server. The toolchains of all its releases count, because the
+/// release before an upgrade stays assigned, although it cannot read the new data.
 fn check(
     instance: &AssignedInstance,
+    all: &[AssignedInstance],
     directories: &Directories,
     known: &mut KnownPrograms,
 ) -> Option<MissingProgram> {
@@ -65,7 +71,10 @@ fn check(
     let data = directories.data(server).join(instance.directories.first()?);
     // Only PostgreSQL has such a directory, once it has started. The other servers run in any version.
     let major = postgres::major_of_data(&data.join(postgres::LIVE)).ok();
-    let mut toolchains = instance.runtime.toolchains();
+    let releases = all
+        .iter()
+        .filter(|other| other.subject.application_id == server);
+    let mut toolchains = releases.flat_map(|release| release.runtime.toolchains());
     if toolchains.any(|toolchain| {
         major.is_none_or(|major| range::numbers(&toolchain.version).first() == Some(&major))
     }) {

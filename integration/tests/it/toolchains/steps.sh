@@ -131,6 +131,8 @@ upgrade_and_undo() {
 minor_update() {
     pm service upgrade shop db --yes | has 'runs the newest minor release'
     equal "$(major_of shop) $(sql shop 'select name from items')" '18 tea'
+    # Release 1 is still assigned, and has no toolchain for this data.
+    pm cluster status | fails grep 'no longer installed'
     pm service upgrade shop db --undo --yes
     equal "$(major_of shop)" 16
     pm cluster status | fails grep 'no longer installed'
