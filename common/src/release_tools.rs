@@ -45,7 +45,7 @@ impl RuntimeSpec {
     pub fn pin_tools(&mut self, choices: &[ToolSpec]) {
         self.tools.retain_mut(|spec| {
             let choice = choices.iter().find(|choice| choice.is_same_request(spec));
-            let Some(choice) = choice.filter(|_| spec.toolchain.is_none()) else {
+            let (Some(choice), None) = (choice, &spec.toolchain) else {
                 return true;
             };
             spec.toolchain.clone_from(&choice.toolchain);

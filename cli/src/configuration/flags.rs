@@ -154,7 +154,7 @@ pub(crate) struct SandboxArguments {
         value_delimiter = ','
     )]
     pub(crate) host_directories: Option<Vec<HostDirectory>>,
-    /// Where builds fetch toolchains: `conda-forge`, the URL of a mirror of it, or `off` [default: conda-forge].
+    /// The source of toolchains: `conda-forge`, the URL of a mirror, or `off` [default: conda-forge].
     #[arg(long, env = "PM_TOOLCHAINS", value_name = "CHANNEL", hide_env_values = true, value_parser = |text: &str| ToolchainChannel::try_from(text.to_owned()))]
     pub(crate) toolchains: Option<ToolchainChannel>,
 }

@@ -144,7 +144,11 @@ fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'sta
         parent.get(keys[2])?.as_str().map(str::to_owned)
     };
     // The packages were chosen for this version. Without it, any that the project allows will do.
-    let platform = range(["config", "platform", "php"]).filter(|_| !source.runtimes.is_empty());
+    let platform = if source.runtimes.is_empty() {
+        None
+    } else {
+        range(["config", "platform", "php"])
+    };
     let allowed = range(["require", "", "php"])
         .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
     let range = platform
@@ -164,7 +168,12 @@ fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &s
                 || tool.packages.contains(&package_of(name))
         };
         let is_available = |(text, _): &&Declared<'_>| {
-            let wanted = significant_part(text, 2).filter(|_| !text.contains(['^', '~', '<', '>']));
+            let is_range = text.contains(['^', '~', '<', '>']);
+            let wanted = if is_range {
+                None
+            } else {
+                significant_part(text, 2)
+            };
             FETCHED_SERIES
                 .iter()
                 .any(|series| tool.allows(wanted.as_ref().unwrap_or(text), series))

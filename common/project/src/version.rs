@@ -47,9 +47,11 @@ impl VersionSource {
         let mut all = declared::in_own_files(source, self.files);
         all.extend(declared::in_shared_files(source, self.name()));
         all.extend(range);
-        for (requested, _) in all.iter_mut().filter(|_| self.plugin == runtime::JAVA) {
+        if self.plugin == runtime::JAVA {
             // Java 8 was called 1.8.
-            *requested = requested.strip_prefix("1.").unwrap_or(requested).to_owned();
+            for (requested, _) in &mut all {
+                *requested = requested.strip_prefix("1.").unwrap_or(requested).to_owned();
+            }
         }
         all
     }
@@ -88,8 +90,11 @@ impl VersionSource {
 
     /// The version of the base image with which a new application was tested.
     fn tested_version(&self, source: &Source<'_>) -> Option<String> {
+        if !source.is_planned() {
+            return None;
+        }
         let base = compile(&format!(r"(?mi)^FROM (?:\S+[ /])?{}:([\d.]+)", self.name()));
-        let text = source.text(DOCKERFILE).filter(|_| source.is_planned())?;
+        let text = source.text(DOCKERFILE)?;
         significant_part(capture(&base, &text)?, self.numbers)
     }
 

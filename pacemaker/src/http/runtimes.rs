@@ -51,7 +51,12 @@ async fn versions(api: Arc<Api>, call: Call<String>) -> ApiResult<ToolVersions> 
         });
     };
     let path = format!("{VERSIONS_HERE}/{}", tool.name);
-    forward(&node, api.nodes.request(&node, Method::GET, &path)).await
+    let request = api.nodes.request(&node, Method::GET, &path);
+    forward(
+        &node,
+        request.map_err(|reason| unreachable(&node, &reason))?,
+    )
+    .await
 }
 
 async fn install(
@@ -65,8 +70,8 @@ async fn install(
         Software::find(name).map_err(|reason| Failure::bad_request("software_unknown", reason))?;
     }
     let request = api.nodes.request(&node, Method::POST, INSTALL_HERE);
-    let installation: Installation =
-        forward(&node, request.map(|request| request.json(&call.body))).await?;
+    let request = request.map_err(|reason| unreachable(&node, &reason))?;
+    let installation: Installation = forward(&node, request.json(&call.body)).await?;
     if !installation.packages.is_empty() {
         let record = Command::RecordInstallation(RecordInstallation {
             node: node.id,
@@ -81,24 +86,25 @@ async fn install(
 
 async fn forward<T: DeserializeOwned>(
     node: &Node,
-    request: Result<reqwest::RequestBuilder, String>,
+    request: reqwest::RequestBuilder,
 ) -> ApiResult<T> {
-    let unreachable = |reason: String| {
-        Failure::new(
-            StatusCode::BAD_GATEWAY,
-            "node_unreachable",
-            "The node does not answer.",
-            format!("Could not ask node {}: {reason}.", node.id),
-        )
-    };
-    let request = request.map_err(unreachable)?.timeout(NODE_TIMEOUT);
+    let request = request.timeout(NODE_TIMEOUT);
     let response = async { request.send().await?.error_for_status()?.json().await };
-    response.await.map_err(|error: reqwest::Error| {
-        unreachable(match error.status() {
+    response
+        .await
+        .map_err(|error: reqwest::Error| match error.status() {
             Some(StatusCode::NOT_FOUND) => {
-                "its pm is too old for this: run `pm cluster upgrade`".to_owned()
+                unreachable(node, "its pm is too old for this: run `pm cluster upgrade`")
             }
-            _ => host::error_chain(&error),
+            _ => unreachable(node, &host::error_chain(&error)),
         })
-    })
+}
+
+fn unreachable(node: &Node, reason: &str) -> Failure {
+    Failure::new(
+        StatusCode::BAD_GATEWAY,
+        "node_unreachable",
+        "The node does not answer.",
+        format!("Could not ask node {}: {reason}.", node.id),
+    )
 }

@@ -207,7 +207,9 @@ impl Translation<'_> {
         let fetched = Database::new("", product.plugin, "")
             .with_image(image, self.source)
             .version;
-        if let Some(major) = fetched.filter(|_| !self.source.runtimes.is_empty()) {
+        if let Some(major) = fetched
+            && !self.source.runtimes.is_empty()
+        {
             return vec![major.to_string()];
         }
         let runtime = service::server(product.plugin).map(|server| server.runtime);

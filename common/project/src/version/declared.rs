@@ -53,9 +53,7 @@ pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'
         .iter()
         .find(|(name, _)| *name == tool)
         .map(|(_, alias)| *alias);
-    let lock = source
-        .text(MISE_LOCK)
-        .filter(|_| source.toolchains.is_some());
+    let lock = source.toolchains.and_then(|_| source.text(MISE_LOCK));
     let locked =
         lock.and_then(|text| Some((toml_text(&text, &["tools", tool, "version"])?, MISE_LOCK)));
     let listed = SHARED_FILES.into_iter().filter_map(|file| {

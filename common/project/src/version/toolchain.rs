@@ -79,11 +79,7 @@ pub(crate) fn add_other_languages(source: &Source<'_>, draft: &mut Draft) {
         let is_new = !draft.tools.contains_key(name)
             && own.is_none_or(|tool| tool.name != name)
             && !draft.prepare.is_empty();
-        if let Some(declared) = in_shared_files(source, name)
-            .into_iter()
-            .next()
-            .filter(|_| is_new)
-        {
+        if is_new && let Some(declared) = in_shared_files(source, name).into_iter().next() {
             add(source, draft, name, (Some(declared), ""));
         }
     }
