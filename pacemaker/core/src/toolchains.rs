@@ -218,10 +218,13 @@ impl Transition<'_> {
         if let Some(application) = self.application(id)
             && let Some(version) = application.versions.get_mut(&number)
         {
-            version
-                .spec
-                .runtimes_mut()
-                .for_each(|runtime| runtime.pin_tools(choices));
+            for runtime in version.spec.runtimes_mut() {
+                runtime.pin_tools(choices);
+                // The next release needs them, and must not differ from this one only in that.
+                for tool in &mut runtime.tools {
+                    tool.is_optional &= tool.toolchain.is_none();
+                }
+            }
             if version.spec.tools().is_empty() {
                 application.server_major = None;
             }

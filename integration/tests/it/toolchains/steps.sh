@@ -20,6 +20,7 @@ lock_file_raises_node() {
     echo 22.11.0 >shop/.nvmrc
     pm deploy shop | has 'using Node.js 22.11.0 for `22.11.0`'
     equal "$(visit shop)" v22.11.0
+    pm deploy --dry-run shop | fails grep 'runtime`: changed'
     fails pm run shop -- touch /run/paasmaker/tools/node-22.11.0/bin/planted | has 'Read-only file system'
 }
 
