@@ -232,7 +232,7 @@ fn replace_text(text: &str, node: &tree::Node, new: &str) -> Option<String> {
 /// Why the text cannot be read.
 pub fn parse_foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> {
     let mut faults = Faults::default();
-    let root = tree::build(text, &mut faults);
+    let root = tree::build_foreign(text, &mut faults);
     let mut faults = faults.into_result().err().unwrap_or_default();
     let empty = || Fault {
         line: 1,

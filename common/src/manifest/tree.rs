@@ -6,11 +6,13 @@
 
 mod build;
 mod cost;
+mod merge;
 mod tag;
 
 use std::rc::Rc;
 
-pub(super) use build::{build, build_larger};
+pub(super) use build::{build, build_foreign, build_larger};
+pub use merge::MergeTag;
 
 use cost::Cost;
 
@@ -33,6 +35,8 @@ impl Position {
 pub struct Node {
     /// The position of the value.
     pub position: Position,
+    /// The tag with which a compose file discards what earlier files have in its place.
+    pub merge_tag: Option<MergeTag>,
     pub(crate) content: Content,
     cost: Cost,
 }
@@ -71,6 +75,7 @@ impl Node {
     pub(super) fn with(&self, content: Content) -> Rc<Self> {
         Rc::new(Self {
             position: self.position,
+            merge_tag: self.merge_tag,
             content,
             cost: self.cost,
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use common::manifest::parse_foreign;
-use common::manifest::tree::Node;
+use common::manifest::tree::{MergeTag, Node};
 
 use super::super::{Source, Unknown};
 use super::scope::{ENV_FILE, FILE_LIST, Scope, read_file};
@@ -86,15 +86,28 @@ impl Document {
                 {
                     continue;
                 }
-                let layers = self.layers(root.with(&entry.value), source, scope)?;
-                match self.services.iter_mut().find(|one| one.name == entry.key) {
-                    Some(service) => service.layers.extend(layers),
-                    None => self.services.push(Service {
+                let own = root.with(&entry.value);
+                if entry.value.merge_tag.is_some() {
+                    self.services.retain(|service| service.name != entry.key);
+                }
+                if entry.value.merge_tag == Some(MergeTag::Reset) {
+                    continue;
+                }
+                let layers = self.layers(own, source, scope)?;
+                if let Some(service) = self
+                    .services
+                    .iter_mut()
+                    .find(|service| service.name == entry.key)
+                {
+                    service.add_layers(layers);
+                } else {
+                    let mut service = Service {
                         name: entry.key.clone(),
                         cause: format!("{path}:{}", entry.position.line),
-                        layers,
                         ..Service::default()
-                    }),
+                    };
+                    service.add_layers(layers);
+                    self.services.push(service);
                 }
             }
             self.roots.push(root);

@@ -86,6 +86,16 @@ impl Service {
         label(&self.name)
     }
 
+    /// Adds later definitions. Their tags `!reset` and `!override` discard parts of the earlier ones.
+    pub(super) fn add_layers(&mut self, layers: Vec<Layer>) {
+        for layer in layers {
+            for earlier in &mut self.layers {
+                earlier.node = earlier.node.without_tagged(&layer.node);
+            }
+            self.layers.push(layer.with(&layer.node.without_resets()));
+        }
+    }
+
     /// The value at a path of keys, and the definition that has it.
     pub(super) fn find(&self, path: &[&str]) -> Option<(&Layer, &Node)> {
         self.layers.iter().rev().find_map(|layer| {

@@ -596,3 +596,23 @@ fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
     );
     assert_eq!(without_file.project.manifest, first.project.manifest);
 }
+
+/// X15
+#[test]
+fn later_file_resets_and_overrides_what_earlier_ones_have() {
+    let services = "  site: {image: a:1, ports: ['80:80'], volumes: ['data:/data'], environment: [A=1, B=2]}\n  debugger: {image: b:1}";
+    let later = "services:\n  site:\n    ports: !override ['81:8081']\n    volumes: !reset []\n    environment: {A: !reset null}\n  debugger: !reset null\n";
+
+    let stack = Stack::of(
+        services,
+        &[
+            ("live.yml", later),
+            (".env", "COMPOSE_FILE=compose.yaml:live.yml"),
+        ],
+    );
+
+    assert_eq!(stack.public(), ["site:8081"]);
+    assert_eq!(stack.volumes(), [""; 0]);
+    assert_eq!(stack.environment("site"), "B=2");
+    assert_eq!(stack.spec.instance_types.len(), 1);
+}

@@ -16,7 +16,7 @@ use super::super::mistake;
 use super::super::path::Path;
 use super::cost::Cost;
 use super::tag::CoreTag;
-use super::{Content, Entry, Node, Position, Scalar};
+use super::{Content, Entry, MergeTag, Node, Position, Scalar};
 
 /// Reads `text` as one YAML document. Returns `None` if a fault ended the work, or if the document is empty.
 pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
@@ -29,6 +29,19 @@ pub(in super::super) fn build_larger(
     factor: usize,
     faults: &mut Faults,
 ) -> Option<Rc<Node>> {
+    read(text, Builder::new(faults, factor))
+}
+
+/// Does the same for the file of another program, which may have the tags of compose files.
+pub(in super::super) fn build_foreign(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
+    let builder = Builder {
+        allows_merge_tags: true,
+        ..Builder::new(faults, 1)
+    };
+    read(text, builder)
+}
+
+fn read(text: &str, mut builder: Builder<'_>) -> Option<Rc<Node>> {
     let mut options = granit_parser::options! {
         emit_comments: false,
         // One more than our limit, so that ours is reached first and named in the message.
@@ -36,7 +49,6 @@ pub(in super::super) fn build_larger(
         block_nesting_limit: DEPTH_MAX.saturating_add(1),
     };
     options.set_emit_comments(false);
-    let mut builder = Builder::new(faults, factor);
     for event in Parser::new_from_str_with_options(text, options) {
         let outcome = match event {
             Ok((event, span)) => builder.event(event, position_of(&span.start)),
@@ -124,6 +136,7 @@ fn position_of(marker: &Marker) -> Position {
 struct Frame {
     position: Position,
     anchor: usize,
+    merge_tag: Option<MergeTag>,
     cost: Cost,
     collection: OpenCollection,
 }
@@ -158,6 +171,7 @@ struct Builder<'faults> {
     spent: Cost,
     nodes_max: usize,
     bytes_max: usize,
+    allows_merge_tags: bool,
 }
 
 impl<'faults> Builder<'faults> {
@@ -171,6 +185,7 @@ impl<'faults> Builder<'faults> {
             open: Vec::new(),
             root: None,
             documents: 0,
+            allows_merge_tags: false,
             spent: Cost::default(),
         }
     }
@@ -179,7 +194,7 @@ impl<'faults> Builder<'faults> {
         match event {
             Event::DocumentStart(..) => self.document(position),
             Event::Scalar(text, style, anchor, tag) => {
-                let tag = self.core_tag(tag.as_deref(), position);
+                let (tag, merge_tag) = self.tags(tag.as_deref(), position);
                 if anchor != 0 {
                     self.marked.insert(anchor, (position, self.path()));
                 }
@@ -197,6 +212,7 @@ impl<'faults> Builder<'faults> {
                 self.insert_new(
                     Node {
                         position,
+                        merge_tag,
                         content,
                         cost,
                     },
@@ -205,18 +221,22 @@ impl<'faults> Builder<'faults> {
                 Ok(())
             }
             Event::SequenceStart(_, anchor, tag) => {
-                self.core_tag(tag.as_deref(), position);
-                self.push(position, anchor, OpenCollection::List(Vec::new()))
+                let (_, merge_tag) = self.tags(tag.as_deref(), position);
+                self.push(
+                    position,
+                    (anchor, merge_tag),
+                    OpenCollection::List(Vec::new()),
+                )
             }
             Event::MappingStart(_, anchor, tag) => {
-                self.core_tag(tag.as_deref(), position);
+                let (_, merge_tag) = self.tags(tag.as_deref(), position);
                 let collection = OpenCollection::Map {
                     entries: Vec::new(),
                     lines: BTreeMap::new(),
                     key: None,
                     merges: Vec::new(),
                 };
-                self.push(position, anchor, collection)
+                self.push(position, (anchor, merge_tag), collection)
             }
             Event::SequenceEnd | Event::MappingEnd => self.pop(),
             Event::Alias(anchor) => self.alias(anchor, position),
@@ -239,13 +259,18 @@ impl<'faults> Builder<'faults> {
             })
     }
 
-    /// Reports an unknown tag.
-    fn core_tag(&mut self, tag: Option<&Tag>, position: Position) -> CoreTag {
-        CoreTag::read(tag).unwrap_or_else(|message| {
+    /// Reads a tag, and reports an unknown one.
+    fn tags(&mut self, tag: Option<&Tag>, position: Position) -> (CoreTag, Option<MergeTag>) {
+        let merge_tag = tag.and_then(MergeTag::read);
+        if merge_tag.is_some() && self.allows_merge_tags {
+            return (CoreTag::None, merge_tag);
+        }
+        let core_tag = CoreTag::read(tag).unwrap_or_else(|message| {
             let path = self.path();
             self.faults.push(position, &path, message);
             CoreTag::Text
-        })
+        });
+        (core_tag, None)
     }
 
     fn document(&mut self, position: Position) -> Result<(), FatalFault> {
@@ -284,7 +309,7 @@ impl<'faults> Builder<'faults> {
     fn push(
         &mut self,
         position: Position,
-        anchor: usize,
+        (anchor, merge_tag): (usize, Option<MergeTag>),
         collection: OpenCollection,
     ) -> Result<(), FatalFault> {
         let cost = Cost {
@@ -296,6 +321,7 @@ impl<'faults> Builder<'faults> {
         self.open.push(Frame {
             position,
             anchor,
+            merge_tag,
             cost,
             collection,
         });
@@ -330,6 +356,7 @@ impl<'faults> Builder<'faults> {
         self.insert_new(
             Node {
                 position,
+                merge_tag: frame.merge_tag,
                 content,
                 cost,
             },
