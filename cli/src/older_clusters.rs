@@ -38,6 +38,7 @@ pub(crate) fn failure_fields(message: &str) -> FailureFields {
     let other = message.split_once("and serves HTTP on port ");
     FailureFields {
         used_most_memory: false,
+        new_databases: Vec::new(),
         other_port: other.and_then(|(_, rest)| rest.split(' ').next()?.parse().ok()),
         is_on_loopback: ["listens only on 127.0.0.1:", "listens only on [::1]:"]
             .iter()

@@ -471,6 +471,9 @@ pub struct Usage {
     /// The paths to which it has written files that do not persist, the largest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unkept: Vec<UnkeptFiles>,
+    /// The paths that would keep the SQLite databases that it has created at its start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub new_databases: Vec<String>,
 }
 
 /// How a node isolates applications.

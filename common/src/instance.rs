@@ -72,7 +72,7 @@ pub struct Failure {
 }
 
 /// The facts of a failure that programs act on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FailureFields {
     /// The port on which the process serves HTTP instead of its assigned port.
@@ -84,6 +84,9 @@ pub struct FailureFields {
     /// True if the process was ended because its machine ran out of memory, and its application used the most.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub used_most_memory: bool,
+    /// The paths that would keep the SQLite databases that release commands have created.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub new_databases: Vec<String>,
 }
 
 impl FailureFields {

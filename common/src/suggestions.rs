@@ -20,3 +20,7 @@ pub const SETTINGS_KEY: &str = "settings";
 /// The variable that marks an application whose needs `pm deploy` works out. Those from before it could do that lack
 /// it, and so are deployed as they always were.
 pub const PLAN: &str = "PAASMAKER_PLAN";
+/// Its value for applications that keep the first rules, because later ones would change their builds.
+pub const FIRST_PLAN: &str = "on";
+/// Its value for new applications.
+pub const CURRENT_PLAN: &str = "2";

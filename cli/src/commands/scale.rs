@@ -219,6 +219,7 @@ mod tests {
             image: None,
             interpolates: false,
             has_environment: false,
+            volumes: Vec::new(),
             is_public: None,
             auto_update: false,
             port: None,

@@ -528,6 +528,9 @@ pub struct InstanceTypeView {
     /// True if it has the parameter `environment`, and so only its own variables.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_environment: bool,
+    /// The paths of its image's volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
     /// True if it has hostnames. Older clusters leave this out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_public: Option<bool>,

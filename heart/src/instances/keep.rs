@@ -9,6 +9,7 @@
 //! `retained` holds the files of removed instances. `recover` prepares those of earlier instances for the script, and
 //! fills the new volumes of images.
 
+mod databases;
 pub(crate) mod record;
 pub(crate) mod recover;
 pub(crate) mod retained;
@@ -24,8 +25,9 @@ use parking_lot::Mutex;
 
 use crate::failure::failure;
 
+pub(crate) use databases::{check_no_lost_database, check_no_new_database, new_databases};
 pub(crate) use record::{has_stale_mounts, record_volumes, save_replaced, save_replaced_of_all};
-pub(crate) use written::{check_no_lost_database, unkept_files};
+pub(crate) use written::unkept_files;
 
 /// One lock per application, so that its processes prepare their kept paths one after another.
 #[derive(Debug, Default)]

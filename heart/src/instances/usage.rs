@@ -35,6 +35,9 @@ const SMALL_BYTES: u64 = 256 << 10;
 /// A measurement that takes less than this is also repeated in every round, so that new files are reported sooner.
 const QUICK_MEASUREMENT: Duration = Duration::from_millis(2);
 
+/// The time after its start in which an instance is searched for new databases.
+const DATABASE_WATCH: Duration = Duration::from_secs(30);
+
 /// Measures what instances use.
 #[derive(Debug)]
 pub(crate) struct UsageMonitor {
@@ -47,8 +50,8 @@ pub(crate) struct UsageMonitor {
 #[derive(Debug)]
 struct WatchedRun {
     pid: u32,
-    /// True once it has been measured after its start check.
-    has_started: bool,
+    /// The time of the first measurement after its start check.
+    started: Option<Instant>,
     /// True if the last measurement found that a restore has replaced its kept directories.
     was_stale: bool,
     /// True if the last measurement of its files was quick.
@@ -87,7 +90,7 @@ impl UsageMonitor {
                 // An instance that has just started is measured immediately, before its deployment ends.
                 Ok(()) = self.snapshot.wait_for(|snapshot| {
                     let mut running = snapshot.instances.iter().filter(|one| has_started(one));
-                    running.any(|one| runs.get(&one.id).is_none_or(|run| !run.has_started))
+                    running.any(|one| runs.get(&one.id).is_none_or(|run| run.started.is_none()))
                 }).map_ok(drop) => false,
             };
             let reports = self.snapshot.borrow().instances.clone();
@@ -100,8 +103,8 @@ impl UsageMonitor {
                     let Some(run) = runs.get_mut(&report.id) else {
                         continue;
                     };
-                    let is_new = has_started(report) && !run.has_started;
-                    run.has_started |= is_new;
+                    let is_new = has_started(report) && run.started.is_none();
+                    run.started = run.started.or_else(|| is_new.then(Instant::now));
                     if is_round || is_new {
                         run.poll(measure_disk || is_new);
                     }
@@ -132,8 +135,9 @@ impl UsageMonitor {
         let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
         let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
         self.usages.send_if_modified(|published| {
-            let known = |id| published.get(id).map_or(0, |usage| usage.unkept.len());
-            let has_news = usages.iter().any(|(id, one)| one.unkept.len() > known(id));
+            let count = |usage: &Usage| usage.unkept.len() + usage.new_databases.len();
+            let known = |id| published.get(id).map_or(0, count);
+            let has_news = usages.iter().any(|(id, usage)| count(usage) > known(id));
             *published = Arc::new(usages);
             has_news
         });
@@ -163,7 +167,7 @@ fn sync_runs(
             let stored = StoredSpecification::read(&directory.run());
             WatchedRun {
                 pid,
-                has_started: false,
+                started: None,
                 was_stale: false,
                 is_quick: false,
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
@@ -202,6 +206,12 @@ impl WatchedRun {
             self.usage.disk = written(sandbox, &self.directory);
             self.usage.unkept = keep::unkept_files(&self.directory);
             self.is_quick = started.elapsed() < QUICK_MEASUREMENT;
+            if self
+                .started
+                .is_some_and(|start| start.elapsed() < DATABASE_WATCH)
+            {
+                self.usage.new_databases = keep::new_databases(&self.directory);
+            }
         }
     }
 

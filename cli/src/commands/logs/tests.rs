@@ -44,6 +44,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
             image: None,
             interpolates: false,
             has_environment: false,
+            volumes: Vec::new(),
             is_public: None,
             auto_update: false,
             port: None,

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::instance::{Failure, FailureCode};
+use common::suggestions::{CURRENT_PLAN, PLAN};
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, remove};
@@ -83,8 +84,15 @@ async fn check_written(
     started: SystemTime,
 ) -> Result<(), Failure> {
     let subject = assigned.is_release.then(|| assigned.subject.clone());
+    let is_watched = assigned
+        .env
+        .get(PLAN)
+        .is_some_and(|plan| plan == CURRENT_PLAN);
     let checked = keep::blocking(move || {
         Ok(subject.map_or(Ok(()), |subject| {
+            if is_watched {
+                keep::check_no_new_database(&directory, started, &subject)?;
+            }
             keep::check_no_lost_database(&directory, started, &subject)
         }))
     });

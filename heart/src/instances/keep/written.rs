@@ -3,20 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use common::application::keep::{KeptPath, SQLITE_EXTENSIONS, UnkeptFiles};
-use common::assignment::Subject;
-use common::instance::{Failure, FailureCode};
-use common::workspace::DEFAULT_WORKSPACE;
 use rustix::fs::{Dir, OFlags};
 
 use super::record::{KeepRecord, SIDECAR_SUFFIXES};
-use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{descriptor_path, open_below};
 
@@ -102,33 +98,20 @@ const DATA_DIRECTORIES: [&str; 7] = [
 ];
 
 /// The most paths that are reported for an instance, which every report repeats.
-const REPORTED_MAX: usize = 5;
+pub(super) const REPORTED_MAX: usize = 5;
 
 /// The most entries that one search looks at, which takes about a second.
-const ENTRIES_MAX: usize = 100_000;
-
-/// The first bytes of an SQLite database.
-const SQLITE: &[u8; 16] = b"SQLite format 3\0";
+pub(super) const ENTRIES_MAX: usize = 100_000;
 
 /// The paths to which a running instance has written, the largest first. Blocks.
 pub(crate) fn unkept_files(directory: &WorkDirectory) -> Vec<UnkeptFiles> {
-    // The files of startup commands are made again for each instance. A copy of the package is older than its size.
-    let markers = [directory.startup(), directory.package_size()];
-    let times = markers.iter().filter_map(|mark| modified(mark).ok());
-    let since = times.max().unwrap_or(SystemTime::UNIX_EPOCH);
     let mut sizes: BTreeMap<PathBuf, u64> = BTreeMap::new();
-    for (file, bytes) in written_since(directory, since) {
+    for (file, bytes) in written_since(directory, start_of(directory)) {
         *sizes.entry(path_to_keep(directory, &file)).or_default() += bytes;
     }
     let found = sizes.into_iter().filter_map(|(path, bytes)| {
-        let path = path.to_string_lossy().into_owned();
-        let path = if directory.has_image() {
-            KeptPath::in_image(&format!("/{path}/"))
-        } else {
-            KeptPath::try_from(path)
-        };
         Some(UnkeptFiles {
-            path: path.ok()?.into(),
+            path: kept_path(directory, &path)?.into(),
             bytes,
         })
     });
@@ -138,37 +121,22 @@ pub(crate) fn unkept_files(directory: &WorkDirectory) -> Vec<UnkeptFiles> {
     found
 }
 
-/// Fails if release commands have written to an SQLite database that is about to be deleted with their directory.
-pub(crate) fn check_no_lost_database(
-    directory: &WorkDirectory,
-    since: SystemTime,
-    subject: &Subject,
-) -> Result<(), Failure> {
-    let is_database = |path: &Path| {
-        let mut header = [0; SQLITE.len()];
-        let read = File::open(directory.written())
-            .and_then(|root| open_below(&root, path, OFlags::NONBLOCK)?.read_exact(&mut header));
-        read.is_ok() && header == *SQLITE
-    };
-    let mut files = written_since(directory, since).into_iter();
-    let Some((path, _)) = files.find(|(path, _)| is_database(path)) else {
-        return Ok(());
-    };
-    let to_keep = if directory.has_image() {
-        Path::new("/").join(path_to_keep(directory, &path))
+/// The time from which an instance's files count. The files of startup commands are made again for each instance, and a
+/// copy of the package is older than its size.
+pub(super) fn start_of(directory: &WorkDirectory) -> SystemTime {
+    let markers = [directory.startup(), directory.package_size()];
+    let times = markers.iter().filter_map(|mark| modified(mark).ok());
+    times.max().unwrap_or(SystemTime::UNIX_EPOCH)
+}
+
+/// A path as `pm keep` takes it; none if it cannot be kept.
+pub(super) fn kept_path(directory: &WorkDirectory, path: &Path) -> Option<KeptPath> {
+    let path = path.to_string_lossy().into_owned();
+    if directory.has_image() {
+        KeptPath::in_image(&format!("/{path}/")).ok()
     } else {
-        path.clone()
-    };
-    let path = path.to_string_lossy();
-    let application = match subject.workspace_stub.as_str() {
-        DEFAULT_WORKSPACE => subject.application.to_string(),
-        workspace => format!("{} --workspace {workspace}", subject.application),
-    };
-    let text = format!(
-        "they wrote to the SQLite database `{path}`, which no instance would see. Keep it with `pm keep {application} {}` or `keep` in the manifest, or use a database service, and deploy again. If it is not needed, let the last command delete it",
-        common::launch::quoted(&to_keep.to_string_lossy())
-    );
-    Err(failure(FailureCode::ReleaseFailed, text))
+        KeptPath::try_from(path).ok()
+    }
 }
 
 fn modified(path: &Path) -> io::Result<SystemTime> {
@@ -177,7 +145,7 @@ fn modified(path: &Path) -> io::Result<SystemTime> {
 
 /// Lists up to `limit` entries of a process outside its kept paths, each directory before its entries. It follows no
 /// link, enters only the directories that `enters` accepts, and skips entries that vanish.
-fn list_entries(
+pub(super) fn list_entries(
     directory: &WorkDirectory,
     limit: usize,
     enters: impl Fn(&Path) -> bool,
@@ -213,20 +181,22 @@ fn list_entries(
     found
 }
 
+/// True for a directory of an image's system, or one whose files programs can make again.
+pub(super) fn is_disposable(directory: &WorkDirectory, path: &Path) -> bool {
+    is_one_of(path.file_name(), &DISPOSABLE)
+        || directory.has_image() && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES)
+}
+
 /// The files that may be data, among up to `limit` entries.
 fn data_files(directory: &WorkDirectory, limit: usize) -> Vec<(PathBuf, Metadata)> {
-    let has_image = directory.has_image();
-    let mut found = list_entries(directory, limit, |path| {
-        let is_system = has_image && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES);
-        !is_system && !is_one_of(path.file_name(), &DISPOSABLE)
-    });
+    let mut found = list_entries(directory, limit, |path| !is_disposable(directory, path));
     found
         .retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
     found
 }
 
 /// The files that were written after a time and may be data, with their sizes.
-fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, u64)> {
+pub(super) fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, u64)> {
     data_files(directory, ENTRIES_MAX)
         .into_iter()
         .filter(|(_, metadata)| metadata.modified().is_ok_and(|time| time > since))
@@ -327,20 +297,24 @@ pub(super) fn strip_sidecar_suffix(path: &Path) -> PathBuf {
     database.map_or_else(|| path.to_owned(), PathBuf::from)
 }
 
-/// The outermost directory of a file that has no code, or else the file itself. Images only keep directories.
-fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
-    let is_new = |path: &Path| match modified(&directory.package_size()) {
+/// True if neither the package nor the image has a path.
+pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
+    match modified(&directory.package_size()) {
         Ok(copied) if directory.code().is_dir() => {
             let found = directory.code().join(path).symlink_metadata();
             let created = found.and_then(|found| found.created());
             created.is_ok_and(|created| created > copied)
         }
         _ => directory.tree().join(path).symlink_metadata().is_err(),
-    };
+    }
+}
+
+/// The outermost directory of a file that has no code, or else the file itself. Images only keep directories.
+pub(super) fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
     let parents = file.ancestors().skip(1);
     let parents = parents.filter(|path| path.file_name().is_some() && !is_build_output(path));
-    let suitable =
-        parents.filter(|path| is_one_of(path.file_name(), &DATA_DIRECTORIES) || is_new(path));
+    let suitable = parents
+        .filter(|path| is_one_of(path.file_name(), &DATA_DIRECTORIES) || is_new(directory, path));
     let parent = file.parent().filter(|_| directory.has_image());
     suitable.last().or(parent).unwrap_or(file).to_owned()
 }

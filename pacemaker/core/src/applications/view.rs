@@ -128,8 +128,14 @@ impl State {
     }
 
     fn type_view(&self, version: &Version, spec: &InstanceTypeSpec) -> InstanceTypeView {
+        let volumes = spec
+            .runtime
+            .image()
+            .into_iter()
+            .flat_map(|image| &image.volumes);
         InstanceTypeView {
             name: spec.name.clone(),
+            volumes: volumes.map(|volume| volume.path.clone()).collect(),
             image: spec.runtime.image().map(|image| image.source.to_string()),
             interpolates: spec.runtime.image().is_some_and(|image| image.interpolates),
             has_environment: spec

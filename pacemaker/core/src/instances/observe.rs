@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::application::keep::PATHS_MAX;
 use common::assignment::{HeartReport, InstanceReport};
 use common::id::{Generation, InstanceId, NodeId};
 use common::instance::{Failure, FailureCode, FailureFields, InstanceState, OUTPUT_TAIL_MAX_BYTES};
@@ -287,7 +288,13 @@ pub(crate) fn truncated(state: &State, failure: &Failure) -> Failure {
         message: truncate(&failure.message, MESSAGE_MAX_BYTES),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         fields: if state.supports(Feature::FailureFields) {
-            failure.fields
+            let paths = failure.fields.new_databases.iter().take(PATHS_MAX);
+            FailureFields {
+                new_databases: paths
+                    .map(|path| truncate(path, MESSAGE_MAX_BYTES))
+                    .collect(),
+                ..failure.fields
+            }
         } else {
             FailureFields::default()
         },

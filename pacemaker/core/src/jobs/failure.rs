@@ -26,7 +26,7 @@ pub(crate) fn job_failure(
         message: truncate(message, MESSAGE_MAX_BYTES),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         instance,
-        fields: failure.fields,
+        fields: failure.fields.clone(),
     }
 }
 

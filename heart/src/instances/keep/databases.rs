@@ -1,0 +1,137 @@
+//! Finds the SQLite databases that a process has written where they do not persist.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use common::application::keep::SQLITE_EXTENSIONS;
+use common::assignment::Subject;
+use common::instance::{Failure, FailureCode};
+use common::workspace::DEFAULT_WORKSPACE;
+use rustix::fs::OFlags;
+
+use super::written::{
+    ENTRIES_MAX, REPORTED_MAX, is_disposable, is_new, is_one_of, kept_path, list_entries,
+    path_to_keep, start_of, written_since,
+};
+use crate::failure::failure;
+use crate::machine::directories::WorkDirectory;
+use crate::sandbox::open_below;
+
+/// The first bytes of an SQLite database.
+const SQLITE: &[u8; 16] = b"SQLite format 3\0";
+
+/// The paths that would keep the databases that a running instance has created. Blocks.
+pub(crate) fn new_databases(directory: &WorkDirectory) -> Vec<String> {
+    let files = created_since(directory, start_of(directory));
+    paths_for(directory, &files)
+}
+
+/// Fails if release commands have created a database that would be deleted with their directory. Blocks.
+pub(crate) fn check_no_new_database(
+    directory: &WorkDirectory,
+    since: SystemTime,
+    subject: &Subject,
+) -> Result<(), Failure> {
+    let mut files = created_since(directory, since);
+    // The file is gone when its path is kept, and a missing path without an extension becomes a directory.
+    files.retain(|file| {
+        has_header(directory, file)
+            && (file.extension().is_some() || path_to_keep(directory, file) != *file)
+    });
+    let Some(file) = files.first() else {
+        return Ok(());
+    };
+    let mut failure = lost_database(directory, file, subject);
+    failure.fields.new_databases = paths_for(directory, &files);
+    Err(failure)
+}
+
+/// Fails if release commands have written to a database that would be deleted with their directory. Blocks.
+pub(crate) fn check_no_lost_database(
+    directory: &WorkDirectory,
+    since: SystemTime,
+    subject: &Subject,
+) -> Result<(), Failure> {
+    let mut files = written_since(directory, since).into_iter();
+    let lost = files.find(|(path, _)| has_header(directory, path));
+    lost.map_or(Ok(()), |(path, _)| {
+        Err(lost_database(directory, &path, subject))
+    })
+}
+
+fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> Failure {
+    let to_keep = if directory.has_image() {
+        Path::new("/").join(path_to_keep(directory, path))
+    } else {
+        path.to_owned()
+    };
+    let path = path.to_string_lossy();
+    let application = match subject.workspace_stub.as_str() {
+        DEFAULT_WORKSPACE => subject.application.to_string(),
+        workspace => format!("{} --workspace {workspace}", subject.application),
+    };
+    let text = format!(
+        "they wrote to the SQLite database `{path}`, which no instance would see. Keep it with `pm keep {application} {}` or `keep` in the manifest, or use a database service, and deploy again. If it is not needed, let the last command delete it",
+        common::launch::quoted(&to_keep.to_string_lossy())
+    );
+    failure(FailureCode::ReleaseFailed, text)
+}
+
+/// The databases that were created after a time, except for caches. SQLite leaves a file empty until its first table.
+fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
+    // Some frameworks have their database in the project's `tmp`.
+    let is_own_temporary = |path: &Path| {
+        is_one_of(path.file_name(), &["tmp", "temp"])
+            && !(directory.has_image() && is_one_of(Some(path.as_os_str()), &["tmp", "var/tmp"]))
+    };
+    let entries = list_entries(directory, ENTRIES_MAX, |path| {
+        is_own_temporary(path) || !is_disposable(directory, path)
+    });
+    let databases = entries.into_iter().filter(|(path, metadata)| {
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .to_ascii_lowercase();
+        let is_named = SQLITE_EXTENSIONS
+            .iter()
+            .any(|ending| name.ends_with(ending));
+        metadata.is_file()
+            && metadata.modified().is_ok_and(|time| time > since)
+            && !name.contains("cache")
+            && is_new(directory, path)
+            && (is_named && metadata.len() == 0 || has_header(directory, path))
+    });
+    databases.map(|(path, _)| path).take(REPORTED_MAX).collect()
+}
+
+fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
+    let mut header = [0; SQLITE.len()];
+    let read = File::open(directory.written())
+        .and_then(|root| open_below(&root, path, OFlags::NONBLOCK)?.read_exact(&mut header));
+    read.is_ok() && header == *SQLITE
+}
+
+/// The paths that keep these files. A directory in which the image has files is left out, because it may contain code.
+fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
+    let paths = files.iter().filter_map(|file| {
+        let path = if directory.has_image() {
+            let parent = file.parent()?;
+            let entry = fs::read_dir(directory.tree().join(parent))
+                .ok()
+                .and_then(|mut entries| entries.next());
+            entry.is_none().then(|| parent.to_owned())?
+        } else if file.extension().is_some() {
+            file.clone()
+        } else {
+            path_to_keep(directory, file)
+        };
+        Some(kept_path(directory, &path)?.into())
+    });
+    let mut paths: Vec<String> = paths.collect();
+    paths.sort();
+    paths.dedup();
+    paths
+}
