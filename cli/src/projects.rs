@@ -7,3 +7,4 @@ pub(crate) mod recognition;
 pub(crate) mod revision;
 pub(crate) mod source;
 pub(crate) mod temporary;
+pub(crate) mod workspace;

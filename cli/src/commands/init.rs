@@ -148,10 +148,24 @@ fn detect(
             "the compose file uses variables that are not set: {names}"
         )));
     }
+    let notices = notices_of(&detected.needs, &checked.spec.application);
+    detected.plan.extend(notices);
+    Ok(detected)
+}
+
+/// The notices about the needs that a manifest cannot meet.
+fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
+    let mut notices = Vec::new();
     let Needs {
         generated,
         required,
-    } = &detected.needs;
+        may_create_database,
+    } = needs;
+    if *may_create_database {
+        let notice =
+            "the project mentions SQLite, but its file was not found: list it under `keep`";
+        notices.push(PlanItem::notice(notice));
+    }
     let (generated, required): (Vec<_>, Vec<_>) = (
         generated.keys().cloned().collect(),
         required.keys().cloned().collect(),
@@ -160,16 +174,12 @@ fn detect(
         .into_iter()
         .filter(|(names, _)| !names.is_empty())
     {
-        let command = format!(
-            "pm env set {} {}{option}",
-            checked.spec.application,
-            names.join(" ")
-        );
-        detected.plan.push(PlanItem::notice(format!(
+        let command = format!("pm env set {application} {}{option}", names.join(" "));
+        notices.push(PlanItem::notice(format!(
             "a manifest has no secrets: unless the application has these, run `{command}`"
         )));
     }
-    Ok(detected)
+    notices
 }
 
 /// Copies .gitignore to .pmignore, because git's file has no effect next to a manifest. Returns true if the file was

@@ -36,6 +36,8 @@ pub(crate) struct RecognitionOptions<'a> {
     /// The existing parts of the application; none if its needs must not be worked out.
     pub(crate) existing: Option<&'a Existing>,
     pub(crate) compose: ComposeOptions<'a>,
+    /// The directory of the only application to run, if the project is a workspace.
+    pub(crate) member: Option<&'a str>,
 }
 
 impl RecognitionOptions<'_> {
@@ -49,6 +51,8 @@ impl RecognitionOptions<'_> {
             databases: BTreeSet::new(),
             service_variables: BTreeSet::new(),
             start_command: None,
+            has_first_plan: false,
+            volumes: BTreeSet::new(),
         };
         Self {
             runtimes: &[],
@@ -56,6 +60,7 @@ impl RecognitionOptions<'_> {
             approach,
             existing: Some(&NOTHING),
             compose: ComposeOptions::default(),
+            member: None,
         }
     }
 }
@@ -70,6 +75,7 @@ pub(crate) fn recognise(
         approach,
         existing,
         compose,
+        member,
     }: RecognitionOptions<'_>,
 ) -> Result<DetectedProject, Unknown> {
     let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
@@ -108,9 +114,13 @@ pub(crate) fn recognise(
         approach,
         existing,
         compose,
+        member,
     };
     let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
-    let name = name.map_or(&*dir_name, ApplicationName::as_str);
+    let default_name = member
+        .and_then(|member| member.rsplit('/').next())
+        .unwrap_or(&dir_name);
+    let name = name.map_or(default_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;
     detected
         .plan
@@ -137,12 +147,18 @@ pub(crate) struct ApproachArguments {
     /// Build the Dockerfile, even if the project could run without an image.
     #[arg(long)]
     dockerfile: bool,
+    /// Translate the Dockerfile, or use the project's other files, instead of building an image.
+    #[arg(long, conflicts_with_all = ["dockerfile", "compose", "public", "compose_profile"])]
+    translate: bool,
     /// A service of the compose file that gets a hostname; repeat it for more, or give `none`.
     #[arg(long, value_name = "SERVICE[:PORT]", conflicts_with = "dockerfile")]
     public: Vec<String>,
     /// A profile of the compose file to enable; may be repeated.
     #[arg(long, value_name = "PROFILE", conflicts_with = "dockerfile")]
     compose_profile: Vec<String>,
+    /// The directory of the only application to run, if the project is a workspace.
+    #[arg(skip)]
+    pub(crate) member: Option<String>,
 }
 
 impl ApproachArguments {
@@ -151,6 +167,9 @@ impl ApproachArguments {
         (self.compose || !self.public.is_empty() || !self.compose_profile.is_empty())
             .then_some(Approach::Compose)
             .or_else(|| self.dockerfile.then_some(Approach::Dockerfile))
+            .or_else(|| {
+                (self.translate || self.member.is_some()).then_some(Approach::LanguageWithPort)
+            })
     }
 
     /// The options for a new application on any cluster.
@@ -161,6 +180,7 @@ impl ApproachArguments {
                 profiles: &self.compose_profile,
                 ..ComposeOptions::default()
             },
+            member: self.member.as_deref(),
             ..RecognitionOptions::new(self.chosen().unwrap_or_default())
         }
     }

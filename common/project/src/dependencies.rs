@@ -54,6 +54,28 @@ impl Dependencies {
     /// The packages of the requirements files, `pyproject.toml` and `Pipfile`. An extra, such as the `redis` of
     /// `celery[redis]`, counts as a package.
     pub(crate) fn python(source: &Source<'_>) -> Self {
+        Self::of_python(
+            source,
+            if source.has_current_plan() {
+                without_optional
+            } else {
+                str::to_owned
+            },
+        )
+    }
+
+    /// The same for a build by the project's `Dockerfile`, which may install optional packages too.
+    pub(crate) fn python_of_dockerfile(source: &Source<'_>) -> Self {
+        let extras = pattern!(r"install [^\n]*\.\[|--(all-)?(extras?|groups?)\b|--with\b");
+        if extras.is_match(&source.text("Dockerfile").unwrap_or_default()) {
+            Self::of_python(source, str::to_owned)
+        } else {
+            Self::python(source)
+        }
+    }
+
+    /// `installed` returns the part of a TOML file that counts.
+    fn of_python(source: &Source<'_>, installed: fn(&str) -> String) -> Self {
         let mut all = Self::default();
         let requirement = pattern!(
             r#"(?m)(?:^[ \t]*|["'])([A-Za-z][\w.-]*)(?:\[([\w, -]*)\])?[ \t]*(?:[=~]=[ \t]*([\d.]+)|[<>=!;@#("'\r]|$)"#
@@ -62,7 +84,11 @@ impl Dependencies {
             requirements_file(source).map_or_else(Vec::new, |top| included(source, top));
         files.extend(["pyproject.toml", "Pipfile"].map(str::to_owned));
         for file in files {
-            for found in requirement.captures_iter(&source.text(&file).unwrap_or_default()) {
+            let mut text = source.text(&file).unwrap_or_default();
+            if !file.ends_with(".txt") {
+                text = installed(&text);
+            }
+            for found in requirement.captures_iter(&text) {
                 let text = |group| found.get(group).map_or("", |text| text.as_str());
                 all.insert(text(1), &file, text(3));
                 for extra in text(2).split(',') {
@@ -104,6 +130,21 @@ impl Dependencies {
     pub(crate) fn has(&self, names: &str) -> bool {
         self.get(names).is_some()
     }
+}
+
+/// A TOML file without the packages that a build for production does not install.
+fn without_optional(text: &str) -> String {
+    let optional = pattern!(
+        r"^\[(project\.optional-dependencies|dependency-groups|dev-packages|tool\.poetry\.(extras|group|dev-))"
+    );
+    let mut is_optional = false;
+    let lines = text.split_inclusive('\n').filter(|line| {
+        if line.starts_with('[') {
+            is_optional = optional.is_match(line);
+        }
+        !is_optional && !pattern!(r"optional *= *true").is_match(line)
+    });
+    lines.collect()
 }
 
 /// The file with the requirements for production.

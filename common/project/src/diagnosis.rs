@@ -42,6 +42,7 @@ pub struct Failed<'a> {
 #[must_use]
 pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
     let rules = [
+        result_of_build,
         missing_variables,
         database_on_localhost,
         missing_table,
@@ -60,6 +61,12 @@ pub fn fixed_port(output: &str) -> Option<u16> {
     capture(refused, output)?.parse().ok()
 }
 
+/// True if a build could not get the image that its `Dockerfile` begins with.
+#[must_use]
+pub fn lacks_base_image(output: &str) -> bool {
+    output.contains("creating build container")
+}
+
 /// True for a page that a framework shows in debug mode.
 #[must_use]
 pub fn is_debug_page(page: &str) -> bool {
@@ -67,6 +74,11 @@ pub fn is_debug_page(page: &str) -> bool {
         r"<code>DEBUG = True</code>|Werkzeug Debugger|/@vite/client|Rails\.root: |window\.ignite\("
     )
     .is_match(page)
+}
+
+/// The message of our scripts that examine what a build has made.
+fn result_of_build(failed: &Failed<'_>) -> Option<String> {
+    capture(pattern!(r"(?m)^pm: (the build has made .*)"), failed.output).map(str::to_owned)
 }
 
 fn missing_variables(failed: &Failed<'_>) -> Option<String> {

@@ -14,8 +14,12 @@ pub(super) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
     if !source.has(docker::FILE) || !MARKERS.iter().any(|file| source.has_anywhere(file)) {
         return None;
     }
-    let mut draft = crate::built_image::draft(name, source);
-    draft.processes.last_mut()?.keys.insert("port", PORT.into());
+    let mut draft = crate::built_image::draft(name, source, &[]);
+    draft
+        .processes
+        .first_mut()?
+        .keys
+        .insert("port", PORT.into());
     let mut procfile_draft = Draft::new(name);
     procfile::add(source, &mut procfile_draft);
     draft.release = procfile_draft.release;

@@ -7,6 +7,7 @@ mod file;
 mod layout;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use common::application::image::absolute_path;
 use common::launch::quoted;
@@ -128,6 +129,40 @@ pub(super) fn is_for_development(source: &Source<'_>) -> bool {
         .is_some_and(|command| servers.is_match(&command.rest))
 }
 
+/// The directory in which the image's command starts; none if the file does not say.
+pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
+    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, String>::new());
+    let mut stage = String::new();
+    for instruction in read(&source.text(FILE)?) {
+        let rest = expand(&instruction.rest, &known);
+        match instruction.name.as_str() {
+            "ARG" | "ENV" => known.extend(variables(&rest)),
+            "FROM" => stage = begin_stage(&rest, &mut stages),
+            "WORKDIR" => {
+                let directory = stages.entry(stage.clone()).or_default();
+                let changed = Path::new("/")
+                    .join(&directory)
+                    .join(rest.trim().trim_matches('"'));
+                *directory = changed.display().to_string();
+            }
+            _ => {}
+        }
+    }
+    absolute_path(stages.get(&stage)?)
+}
+
+/// Gives the stage of a `FROM` the value of the stage that it starts from, and returns its name.
+fn begin_stage<T: Clone + Default>(from: &str, stages: &mut BTreeMap<String, T>) -> String {
+    let from = from.to_ascii_lowercase();
+    let mut words = from
+        .split_whitespace()
+        .filter(|word| !word.starts_with("--"));
+    let inherited = words.next().and_then(|base| stages.get(base)).cloned();
+    let stage = words.nth(1).unwrap_or_default().to_owned();
+    stages.insert(stage.clone(), inherited.unwrap_or_default());
+    stage
+}
+
 /// Adds only the command of the last stage, for a project that is built from its language's files.
 pub(super) fn add_command(source: &Source<'_>, draft: &mut Draft) {
     let instructions = read(&source.text(FILE).unwrap_or_default());
@@ -245,15 +280,7 @@ pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
         match instruction.name.as_str() {
             "ARG" | "ENV" => known.extend(variables(&rest)),
             "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
-            "FROM" => {
-                let rest = rest.to_ascii_lowercase();
-                let mut words = rest
-                    .split_whitespace()
-                    .filter(|word| !word.starts_with("--"));
-                let inherited = words.next().and_then(|base| stages.get(base)).cloned();
-                words.nth(1).unwrap_or_default().clone_into(&mut stage);
-                stages.insert(stage.clone(), inherited.unwrap_or_default());
-            }
+            "FROM" => stage = begin_stage(&rest, &mut stages),
             "VOLUME" => {
                 let paths = rest
                     .split([' ', '\t', ',', '[', ']', '"', '\''])

@@ -1,6 +1,7 @@
 //! A draft of a manifest, in which each part knows the file that it comes from.
 
 pub(crate) mod database;
+mod member;
 mod plan;
 pub(crate) mod write;
 
@@ -30,6 +31,14 @@ pub(super) struct Draft {
     pub(super) package_manager: &'static str,
     /// The build commands.
     pub(super) prepare: Vec<Command>,
+    /// The build commands of another platform's file, until the language has given them their place.
+    pub(super) declared_build: Vec<Command>,
+    /// That file.
+    pub(super) platform_file: Option<&'static str>,
+    /// The absolute paths of the disks that it declares.
+    pub(super) disks: Vec<String>,
+    /// True if the needs were worked out for each member of a workspace.
+    pub(super) has_members: bool,
     /// Commands that run once before a version becomes current.
     pub(super) release: Vec<Command>,
     /// The processes.
@@ -89,6 +98,8 @@ pub(super) struct Command {
     pub(super) reason: String,
     /// The text that the plan shows instead of a script of ours. If it is empty, the plan has no line.
     pub(super) summary: Option<&'static str>,
+    /// The member of a workspace in whose directory it runs.
+    pub(super) directory: Option<String>,
 }
 
 /// An instance type.
@@ -143,6 +154,12 @@ pub(super) enum Program {
 /// The placeholder for the application's name in notices.
 const APP: &str = "APP";
 
+/// The command for a server that is only known after the build, which writes this script.
+pub(super) const BUILT_SERVER: &str = "sh .server/start";
+
+/// The ending of a guess in the plan.
+const GUESS: &str = " (a guess)";
+
 /// The instance type that gets the requests.
 pub(super) const WEB: &str = "web";
 
@@ -182,6 +199,7 @@ impl Command {
     pub(super) fn new(text: impl Into<String>, reason: &str) -> Self {
         Self {
             summary: None,
+            directory: None,
             text: text.into(),
             reason: reason.to_owned(),
         }
@@ -213,6 +231,10 @@ impl Draft {
             tools: BTreeMap::new(),
             package_manager: "npm",
             prepare: Vec::new(),
+            declared_build: Vec::new(),
+            platform_file: None,
+            disks: Vec::new(),
+            has_members: false,
             release: Vec::new(),
             processes: Vec::new(),
             databases: Vec::new(),
@@ -279,6 +301,13 @@ impl Draft {
         self.prepare.push(Command::new(text, reason));
     }
 
+    /// Adds the build commands of another platform's file. Returns false if there are none.
+    pub(super) fn build_as_declared(&mut self) -> bool {
+        let has_commands = !self.declared_build.is_empty();
+        self.prepare.append(&mut self.declared_build);
+        has_commands
+    }
+
     /// Adds a build command of ours, which the plan shows as `summary`.
     pub(super) fn script(&mut self, text: impl Into<String>, reason: &str, summary: &'static str) {
         self.prepare
@@ -306,6 +335,11 @@ impl Draft {
         {
             self.conclusions.push((place.to_owned(), conclusion));
         }
+    }
+
+    /// Adds a line to the plan that only patterns in the code support.
+    pub(super) fn guess(&mut self, place: &str, conclusion: &str) {
+        self.explain(place, format!("{conclusion}{GUESS}"));
     }
 
     /// Removes the value that other files gave a variable.

@@ -3,6 +3,8 @@
 use super::Source;
 use super::draft::{Draft, Program};
 use super::version::{declared, toolchain};
+use crate::frameworks::SECRET_LENGTH;
+use crate::needs;
 use crate::pattern::{capture, pattern};
 
 const FILE: &str = "mix.exs";
@@ -34,7 +36,14 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.prepare("mix assets.deploy", FILE);
     }
     let task = if text.contains("{:phoenix,") {
-        draft.notice("Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`");
+        if let Some(existing) = source.existing
+            && source.has_current_plan()
+        {
+            needs::generate(existing, ("SECRET_KEY_BASE", SECRET_LENGTH), FILE, draft);
+            draft.set("PHX_HOST", "${{app.hostname}}");
+        } else {
+            draft.notice("Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`");
+        }
         "phx.server"
     } else {
         "run --no-halt"

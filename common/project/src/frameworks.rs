@@ -55,6 +55,8 @@ enum Sign {
     Text(&'static str, &'static str),
     /// No such file.
     NoText(&'static str, &'static str),
+    /// The application has the current plan. Such an entry would change the build of an older one.
+    Current,
 }
 
 /// The result of a build.
@@ -121,6 +123,7 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
                 Sign::Package(names) => listed = Some(&packages.get(names)?.file),
                 Sign::Path(path) => matched = matched.or(Some(path_with(path, None)?)),
                 Sign::Text(path, text) => matched = matched.or(Some(path_with(path, Some(text))?)),
+                Sign::Current => source.has_current_plan().then_some(())?,
                 Sign::NoPath(path) => path_with(path, None).is_none().then_some(())?,
                 Sign::NoText(path, text) => path_with(path, Some(text)).is_none().then_some(())?,
             }
@@ -133,7 +136,16 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
 
 /// The command and the file of the first framework that has a server.
 pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
+    // An entry for a framework's site replaces the one for its server.
+    let has_site = |name| {
+        used.iter().any(|used| {
+            used.framework.name == name
+                && matches!(used.framework.output, Some(Output::Pages(..)))
+                && used.framework.replaces.is_some()
+        })
+    };
     used.iter().find_map(|one| match one.framework.output? {
+        Output::Server(_) if has_site(one.framework.name) => None,
         Output::Server(command) => Some((one.command(command), one.file.as_str())),
         Output::SinglePage(..) | Output::Pages(..) => None,
     })

@@ -36,6 +36,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         )
     });
     draft.language = Some(VERSION.language(source, draft, range, reason));
+    if source.has_current_plan() {
+        crate::node::add_assets(source, draft);
+    }
     let Some(module) = module else {
         draft.prepare("mkdir -p bin && go build -o bin/main *.go", reason);
         draft.serve(Program::Shell("bin/main".to_owned()), reason);

@@ -20,7 +20,7 @@ const PROPERTIES: &str = "system.properties";
 
 /// Adds a Java project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let gradle = GRADLE.iter().find(|file| source.has(file));
+    let gradle = gradle_file(source);
     // Mobile applications have such files next to those of another language.
     let is_alone = !source.has("package.json");
     let main = source.paths.iter().filter(|_| is_alone).find(|path| {
@@ -36,22 +36,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             "java $JAVA_OPTS -Dserver.port=$PORT -jar target/*.jar".to_owned(),
         )
     } else if let Some(file) = gradle {
-        let gradle = if source.has("gradlew") {
-            "sh gradlew"
-        } else {
-            "gradle"
-        };
-        let is_spring = source
-            .text(file)
-            .is_some_and(|text| text.contains("springframework.boot"));
-        // Spring's build creates a second archive that cannot be run.
-        let task = if is_spring { "bootJar" } else { "assemble" };
-        let build = format!("{gradle} --no-daemon --console=plain {task}");
-        (
-            *file,
-            build,
-            "java $JAVA_OPTS -Dserver.port=$PORT -jar build/libs/*.jar".to_owned(),
-        )
+        let (build, run) = gradle_commands(source, file);
+        (file, build, run)
     } else if let Some(file) = main {
         let build = "find . -name '*.java' -print0 | xargs -0 javac -d classes".to_owned();
         let text = (source.read)(file).unwrap_or_default();
@@ -97,6 +83,65 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     draft.prepare(build, reason);
     draft.serve(Program::Shell(run), reason);
     true
+}
+
+/// The build file of the Gradle project that has the program. With several projects, it may be in a directory.
+fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
+    let top = GRADLE.into_iter().find(|file| source.has(file));
+    let has_settings = source.has("settings.gradle") || source.has("settings.gradle.kts");
+    let has_program = |path: &&String| {
+        pattern!(r"^([\w-]+/)?build\.gradle(\.kts)?$").is_match(path)
+            && source.text(path).is_some_and(|text| {
+                pattern!(r"(?m)springframework\.boot['\x22)]+( version \S+)?\s*$|\bmainClass")
+                    .is_match(&text)
+            })
+    };
+    let inner = source
+        .paths
+        .iter()
+        .filter(has_program)
+        .min_by_key(|path| path.contains('/'));
+    match inner {
+        Some(file) if has_settings && source.has_current_plan() && !source.has("package.json") => {
+            Some(file)
+        }
+        Some(_) | None => top,
+    }
+}
+
+/// The commands that build and run a Gradle project.
+fn gradle_commands(source: &Source<'_>, file: &str) -> (String, String) {
+    let gradle = if source.has("gradlew") {
+        "sh gradlew"
+    } else {
+        "gradle"
+    };
+    let text = source.text(file).unwrap_or_default();
+    let directory = file
+        .split_inclusive('/')
+        .next()
+        .filter(|first| first.ends_with('/'))
+        .unwrap_or_default();
+    let archive = format!("java $JAVA_OPTS -Dserver.port=$PORT -jar {directory}build/libs/*.jar");
+    let (task, run) = if text.contains("springframework.boot") {
+        // Spring's build creates a second archive that cannot be run.
+        ("bootJar", archive)
+    } else if source.has_current_plan() && pattern!(r"(?m)^\s*application *\{").is_match(&text) {
+        // Its archive has neither a main class nor the libraries.
+        (
+            "installDist",
+            format!("sh $(ls -d {directory}build/install/*/bin/* | head -n 1)"),
+        )
+    } else {
+        ("assemble", archive)
+    };
+    (
+        format!(
+            "{gradle} --no-daemon --console=plain {}{task}",
+            directory.replace('/', ":")
+        ),
+        run,
+    )
 }
 
 /// The version that Maven or Gradle compiles for. A later Java runs that too, if it has no long support.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dotcloud.yml, thirty.ini ──────────────────┐
-//! Procfile, Dockerfile, fly.toml ─► processes ┤
+//! Procfile, Dockerfile, platforms ─► processes ┤
 //! requirements.txt, go.mod …      ─► language ┴─► Draft ─► needs ─► manifest.yml, with the reason behind each line
 //! ```
 //! Each platform and each language has its own file, and languages also have a line in `LANGUAGES`. Nothing is guessed
@@ -30,7 +30,6 @@ mod dotcloud;
 mod dotnet;
 mod draft;
 mod elixir;
-mod fly;
 mod frameworks;
 mod go;
 mod ini;
@@ -39,8 +38,10 @@ mod keep;
 mod needs;
 mod netlify;
 mod node;
+mod page;
 mod pattern;
 mod php;
+mod platforms;
 mod procfile;
 mod python;
 mod ruby;
@@ -49,6 +50,7 @@ mod static_site;
 mod supervisord;
 mod thirty_loops;
 mod version;
+mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -62,10 +64,12 @@ use toml::de::{DeTable, DeValue};
 use draft::Draft;
 
 pub use compose::{ComposeOptions, ComposeSettings};
-pub use diagnosis::{Failed, diagnose, fixed_port, is_debug_page};
+pub use diagnosis::{Failed, diagnose, fixed_port, is_debug_page, lacks_base_image};
 pub use draft::write::without_suggestions;
 pub use needs::{Existing, ExistingType, Needs};
+pub use page::{PageLinks, page_links};
 pub use version::toolchain::Toolchains;
+pub use workspace::needs_workspace;
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -109,13 +113,14 @@ const MANIFEST: &str = "`pm init` writes a manifest, where you can set the same"
 
 /// The languages in the order in which they are tried: a project with a Gemfile and a package.json is a Ruby
 /// application with assets.
-const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 11] = [
+const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 12] = [
     static_site::add_hugo,
     ruby::add,
     python::add,
     php::add,
     go::add,
     java::add,
+    workspace::add,
     node::add,
     deno::add,
     rust::add,
@@ -143,6 +148,8 @@ pub struct Source<'a> {
     pub existing: Option<&'a Existing>,
     /// The choices for a compose file.
     pub compose: ComposeOptions<'a>,
+    /// The directory of the only application to run, if the project is a workspace.
+    pub member: Option<&'a str>,
 }
 
 /// The files that a project is built from. An application keeps being built as it was first.
@@ -202,6 +209,12 @@ impl Source<'_> {
         self.existing.is_some()
     }
 
+    /// True unless the application has no plan, or keeps the first rules.
+    fn has_current_plan(&self) -> bool {
+        self.existing
+            .is_some_and(|existing| !existing.has_first_plan)
+    }
+
     /// The text of a file that may be missing.
     fn text(&self, path: &str) -> Option<String> {
         self.has(path).then(|| (self.read)(path)).flatten()
@@ -259,9 +272,9 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     );
     let from_compose = || compose::draft(name, source).map(Draft::finish);
     let from_divio = || divio::draft(name, source);
-    let from_dockerfile = || {
+    let from_dockerfile = |kept: &[_]| {
         let built = || {
-            let mut draft = built_image::draft(name, source);
+            let mut draft = built_image::draft(name, source, kept);
             needs::add(source, &mut draft);
             draft
         };
@@ -273,10 +286,11 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let is_new_divio = source.approach == Approach::Best
         && source.supports(Capability::Buildah)
         && from_divio().is_some();
-    if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
-        return Ok(from_dockerfile());
-    }
     let native = from_language(name, source);
+    let kept = native.as_ref().map_or(&[][..], |draft| &draft.keep);
+    if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
+        return Ok(from_dockerfile(kept));
+    }
     // The files of other platforms say how to run the project, so its containers are for development.
     let has_platform_file = [procfile::FILE, thirty_loops::FILE]
         .iter()
@@ -299,17 +313,18 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
             Ok(draft.finish())
         });
     }
-    // An image would lose the files that the language's build keeps.
-    let is_better = |draft: &Draft| {
-        source.supports(Capability::Buildah)
-            && !is_translated
-            && !(source.is_planned() && docker::is_for_development(source))
-            && (draft.keep.is_empty() || built_image::has_volumes(source))
-    };
-    if is_open && has_dockerfile && native.as_ref().map_or(true, is_better) {
-        return Ok(from_dockerfile());
+    if !is_open || !has_dockerfile {
+        return native.map(Draft::finish);
     }
-    native.map(Draft::finish)
+    if native
+        .as_ref()
+        .map_or(true, |draft| built_image::is_preferred(source, draft))
+    {
+        return Ok(from_dockerfile(kept));
+    }
+    let mut draft = native?;
+    built_image::explain_translation(source, &mut draft);
+    Ok(draft.finish())
 }
 
 /// The manifest for an image of a registry, which listens on `port` if that is given.
@@ -344,7 +359,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         true
     } else {
         let is_built = add_containers(source, &mut draft);
-        fly::add(source, &mut draft);
+        platforms::add(source, &mut draft);
         keep::add(source, &mut draft);
         is_built
     };
@@ -357,6 +372,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
             "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"
         )));
     }
+    draft.build_as_declared();
     static_site::add_built(source, &mut draft);
     if !is_known && draft.has_no_processes() {
         static_site::add(source, &mut draft);
@@ -372,7 +388,12 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     version::toolchain::add_other_languages(source, &mut draft);
     app_json::add(source, &mut draft);
     apt::add_aptfile(source, &mut draft);
-    for (file, alternative) in IGNORED_CONFIGS.iter().filter(|(file, _)| source.has(file)) {
+    let is_ignored = |file: &str| source.has(file) && draft.platform_file != Some(file);
+    let ignored: Vec<_> = IGNORED_CONFIGS
+        .iter()
+        .filter(|(file, _)| is_ignored(file))
+        .collect();
+    for (file, alternative) in ignored {
         draft.notice(format!("{file} is not read: {alternative}"));
     }
     if source.has(".htaccess") {
@@ -420,7 +441,9 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         && !docker::is_portable(source)
         && has_own_server()
     {
-        draft.notice(format!("{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it", docker::FILE));
+        if !built_image::is_expected(source) {
+            draft.notice(format!("{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it", docker::FILE));
+        }
         compose::add_databases(source, draft);
         return false;
     }
@@ -506,7 +529,7 @@ fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
 fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, counts: &str) {
     let all = dotcloud::FILES.iter().chain(&compose::FILES);
     let all = all
-        .chain(&[thirty_loops::FILE, docker::FILE, fly::FILE])
+        .chain(&[thirty_loops::FILE, docker::FILE, platforms::fly::FILE])
         .copied();
     for other in all.filter(|file| *file != counts && source.has(file)) {
         draft.notice(format!("{other} is not read, because {counts} is used"));

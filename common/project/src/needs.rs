@@ -9,11 +9,13 @@
 
 mod databases;
 mod django;
+mod drivers;
 mod environments;
 mod files;
 mod letter_case;
 mod migrations;
 mod port;
+mod rails;
 mod values;
 mod variables;
 
@@ -21,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
-use common::suggestions::PLAN;
+use common::suggestions::{CURRENT_PLAN, FIRST_PLAN, PLAN};
 
 use super::Source;
 use crate::code::Code;
@@ -47,6 +49,10 @@ pub struct Existing {
     pub service_variables: BTreeSet<String>,
     /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
     pub start_command: Option<String>,
+    /// True if it keeps the first rules for plans.
+    pub has_first_plan: bool,
+    /// The paths of its images' volumes, except for those of `pm keep`.
+    pub volumes: BTreeSet<String>,
 }
 
 /// A type of an application's current release.
@@ -68,6 +74,8 @@ pub struct Needs {
     /// Variables without which the application cannot start, and that only its user knows. Each has the place that
     /// reads it.
     pub required: BTreeMap<String, String>,
+    /// True if the project mentions SQLite, and has no other database and no kept one.
+    pub may_create_database: bool,
 }
 
 /// A project, as all parts of this module see it.
@@ -94,7 +102,24 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let Some(existing) = source.existing else {
         return;
     };
-    draft.set(PLAN, "on");
+    draft.set(
+        PLAN,
+        if existing.has_first_plan {
+            FIRST_PLAN
+        } else {
+            CURRENT_PLAN
+        },
+    );
+    if !draft.has_members {
+        add_from_code(source, existing, draft);
+    }
+    if source.has_current_plan() {
+        drivers::add(source, existing, draft);
+    }
+}
+
+/// Adds the needs of a project in a language whose code is searched.
+fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     let is_site = |process: &Process| matches!(process.program, Program::Files(_));
     let Some((language, packages)) =
         language(source, draft).filter(|_| !draft.processes.iter().all(is_site))
@@ -116,6 +141,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     if storage == databases::Storage::Files {
         files::name_sqlite(&survey, &variables, draft);
     }
+    rails::add_databases(&survey, storage, draft);
     letter_case::add(&survey, draft);
     port::add(&survey, &variables, draft);
     values::add(&survey, &variables, draft);
@@ -127,6 +153,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         environments::adapt(file, storage, draft);
     }
     migrations::add(&survey, storage, draft);
+    draft.needs.may_create_database =
+        storage == databases::Storage::Files && files::has_unknown_sqlite(&survey, draft);
 }
 
 /// Asks for a random value of this length, unless the application has one.
@@ -151,7 +179,11 @@ fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Depende
         (
             runtime::PYTHON,
             python::is_project(source),
-            Dependencies::python,
+            if draft.is_image() || draft.is_translated {
+                Dependencies::python_of_dockerfile
+            } else {
+                Dependencies::python
+            },
         ),
         (runtime::PHP, source.has("composer.json"), Dependencies::php),
         (
@@ -174,6 +206,10 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
         .iter()
         .map(|used| used.framework.name)
         .collect();
+    // Most frameworks have it among their packages.
+    if names.len() > 1 {
+        names.retain(|name| *name != "Vite");
+    }
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(*name));
     if let Some(first) = survey.frameworks.first() {

@@ -1,6 +1,7 @@
 //! Node.js: `package.json` determines what is installed, built and started.
 
 mod packages;
+mod result;
 mod version;
 
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use common::launch::quoted;
 use common::manifest::runtime;
 use serde_json::Value;
 
-use self::packages::PackageManager;
+pub(crate) use self::packages::PackageManager;
 use self::version::VERSION;
 use super::draft::{Draft, Program};
 use super::{Source, netlify};
@@ -17,7 +18,7 @@ use crate::dependencies::Dependencies;
 use crate::frameworks::{self, Output, Used};
 use crate::pattern::{capture, pattern};
 
-const FILE: &str = "package.json";
+pub(crate) const FILE: &str = "package.json";
 /// The scripts that start the application if there is no `start`.
 const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
 /// Programs that need development dependencies of other names, such as their package or types.
@@ -42,12 +43,33 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
         None => return add_program(source, draft),
     };
-    draft.language = Some(version::language(source, draft, &package));
+    let manager = add_runtime(source, draft, &package);
+    let used = frameworks_of(source);
+    add_own_build(source, draft, (&package, &used), &manager);
+    if draft.has_no_processes() {
+        add_start(source, draft, &package, &used);
+    }
+    add_cleanup(source, draft, (&package, &used), &manager);
+    true
+}
+
+/// Adds Node.js, and the installation of the project's packages.
+pub(crate) fn add_runtime(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    package: &Value,
+) -> PackageManager {
+    draft.language = Some(version::language(source, draft, package));
     draft.set("NODE_ENV", "production");
     if source.is_planned() {
         // Its notice would be the last output of every command that fails.
         draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
     }
+    add_install(source, draft, package)
+}
+
+/// The frameworks that decide how a project is built and started.
+pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<Used> {
     let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
     // An application from before plans keeps its command, and its packages.
     used.retain(|one| {
@@ -58,15 +80,11 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
                 Some(Output::SinglePage(..) | Output::Pages(..))
             )
     });
-    let manager = add_build(source, draft, &package, &used);
-    if draft.has_no_processes() {
-        add_start(source, draft, &package, &used);
-    }
-    add_cleanup(source, draft, (&package, &used), &manager);
-    true
+    used
 }
 
-fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Used]) {
+/// Adds the type that gets the requests, if a file shows its program.
+pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Used]) {
     let is_for_production = |name: &&str| {
         script(package, name).is_some_and(|command| !frameworks::is_for_development(command))
     };
@@ -101,15 +119,42 @@ fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Us
         serve(draft, "npm start");
     } else if let Some(command) = server {
         draft.serve(Program::Shell(command), FILE);
+    } else if is_result_unknown(source, package, used) {
+        result::serve(draft);
     } else if let Some(site) = built_site(source, package, used) {
-        add_site(draft, &site);
+        add_site(source, draft, &site);
     } else if let Some(path) = entry {
         draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
     } else if let Some(name) = STARTS.into_iter().find(is_for_production)
         && netlify::publish_dir(source).is_none()
     {
         serve(draft, &format!("npm run {name}"));
+    } else if source.has_current_plan()
+        && script(package, "build").is_some()
+        && netlify::publish_dir(source).is_none()
+        && crate::application_directories(source).is_empty()
+        && !source.has(crate::docker::FILE)
+    {
+        result::serve(draft);
     }
+}
+
+/// True if the build may make a server as well as a site. Vite needs a page to make a site from.
+fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[Used]) -> bool {
+    let has_page = source
+        .paths
+        .iter()
+        .any(|path| path.ends_with(".html") && !path.starts_with("public/"));
+    let first = used.iter().find(|used| used.framework.output.is_some());
+    let is_unknown = first.is_some_and(|used| {
+        used.framework.name == "Vite" && !has_page
+            || used.framework.name == "Angular"
+                && package.pointer("/dependencies/@angular~1ssr").is_some()
+    });
+    is_unknown
+        && source.has_current_plan()
+        && script(package, "build").is_some()
+        && netlify::publish_dir(source).is_none()
 }
 
 /// Serves requests with a script.
@@ -164,12 +209,16 @@ fn add_cleanup(
         || source.has("next.config.ts")
         || used.iter().any(|one| one.framework.migration.is_some());
     if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
-        draft.prepare(prune, FILE);
+        draft.script(prune, FILE, "the packages for development are removed");
     }
-    if let Some(tool) = manager
-        .npx_package()
-        .filter(|_| called.contains(manager.name))
-    {
+    if called.contains(manager.name) {
+        add_manager(draft, manager);
+    }
+}
+
+/// Puts the package manager into the package, unless it is installed.
+pub(crate) fn add_manager(draft: &mut Draft, manager: &PackageManager) {
+    if let Some(tool) = manager.npx_package() {
         let name = manager.name;
         let link = format!(
             "mkdir -p node_modules/.bin && ln -sf ../../.{name}/node_modules/.bin/{name} node_modules/.bin"
@@ -221,21 +270,24 @@ struct Site {
     build: Option<String>,
 }
 
-fn add_site(draft: &mut Draft, site: &Site) {
+fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
     let Site { root, assets, .. } = site;
     if let Some(build) = &site.build {
         draft.prepare(draft.with_package_manager(build), FILE);
     }
+    if source.has_current_plan() && netlify::publish_dir(source).is_none() {
+        result::check_site(root, draft);
+    }
     if site.is_spa {
         let rule =
             format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
-        draft.prepare(rule, FILE);
+        draft.arrange(rule, FILE);
     }
     if !assets.is_empty() {
         let rule = format!(
             "[ -e {root}/_headers ] || printf '/{assets}/*\\n  Cache-Control: public, max-age=31536000, immutable\\n' > {root}/_headers"
         );
-        draft.prepare(rule, FILE);
+        draft.arrange(rule, FILE);
     }
     draft.serve(Program::Files(root.clone()), FILE);
 }
@@ -245,7 +297,11 @@ pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
     match package(source) {
         Some(Ok(package)) if script(&package, "build").is_some() => {
             version::toolchain(source, draft, &package);
-            add_build(source, draft, &package, &[]);
+            let manager = add_install(source, draft, &package);
+            // The build commands of another platform's file may need the other language's packages.
+            let declared = std::mem::take(&mut draft.declared_build);
+            add_own_build(source, draft, (&package, &[]), &manager);
+            draft.declared_build = declared;
         }
         Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
         Some(Ok(_)) | None => {}
@@ -273,12 +329,7 @@ pub(super) fn script<'a>(package: &'a Value, name: &str) -> Option<&'a str> {
     package.get("scripts")?.get(name)?.as_str()
 }
 
-fn add_build(
-    source: &Source<'_>,
-    draft: &mut Draft,
-    package: &Value,
-    used: &[Used],
-) -> PackageManager {
+fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> PackageManager {
     let manager = PackageManager::add(source, draft, package);
     if script(package, "heroku-prebuild").is_some() {
         draft.prepare(draft.with_package_manager("npm run heroku-prebuild"), FILE);
@@ -296,9 +347,26 @@ fn add_build(
         manager.install(has_workspaces),
         manager.lock.unwrap_or(FILE),
     );
-    for one in used.iter().filter(|_| source.is_planned()) {
-        if let Some(setup) = one.framework.setup {
-            draft.prepare(draft.with_package_manager(setup), &one.file);
+    manager
+}
+
+/// Adds the script `build`, and the commands of frameworks around it.
+pub(crate) fn add_own_build(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    (package, used): (&Value, &[Used]),
+    manager: &PackageManager,
+) {
+    let used = if source.is_planned() { used } else { &[] };
+    for Used { framework, file } in used {
+        match framework
+            .setup
+            .map(|setup| draft.with_package_manager(setup))
+        {
+            // The plan has the name of its entry.
+            Some(setup) if setup.contains(';') => draft.arrange(setup, file),
+            Some(setup) => draft.prepare(setup, file),
+            None => {}
         }
     }
     // These programs refuse to start without the file.
@@ -313,15 +381,16 @@ fn add_build(
     }
     // On Heroku too, one replaces the other.
     let build = ["heroku-postbuild", "build"];
-    if let Some(name) = build.iter().find(|name| script(package, name).is_some()) {
+    if !draft.build_as_declared()
+        && let Some(name) = build.iter().find(|name| script(package, name).is_some())
+    {
         draft.prepare(manager.command(&format!("run {name}")), FILE);
     }
-    for one in used.iter().filter(|_| source.is_planned()) {
-        if let Some(finish) = one.framework.finish {
-            draft.prepare(finish, &one.file);
+    for Used { framework, file } in used {
+        if let Some(finish) = framework.finish {
+            draft.arrange(finish, file);
         }
     }
-    manager
 }
 
 /// The site that the build creates, if it creates one.

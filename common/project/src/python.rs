@@ -8,7 +8,7 @@ use common::manifest::runtime;
 
 use super::draft::{Command, Draft, Program};
 use super::version::VersionSource;
-use super::{Source, toml_text};
+use super::{Source, node, toml_text};
 use crate::dependencies::{Dependencies, Dependency, included, requirements_file};
 
 pub(super) use server::flask_application;
@@ -77,6 +77,10 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         // Some server configurations contain it.
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
+    if source.has_current_plan() {
+        node::add_assets(source, draft);
+    }
+    draft.build_as_declared();
     let is_django =
         source.has("manage.py") && (!source.is_planned() || server::django(source).is_some());
     if is_django && draft.has_no_processes() && draft.release.is_empty() {

@@ -2,6 +2,7 @@
 //! its user knows.
 
 use std::io::{self, IsTerminal as _};
+use std::path::Path;
 
 use agent::random_text;
 use common::api::settings::{
@@ -13,7 +14,7 @@ use common::id::ApplicationName;
 use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
-use common::suggestions::PLAN;
+use common::suggestions::{FIRST_PLAN, PLAN};
 use common::workspace::PREVIEW_OF;
 use project::{Existing, ExistingType};
 
@@ -66,14 +67,18 @@ pub(super) async fn existing(
         let settings = settings(connection, view, action).await?;
         // A preview inherits this from its original.
         if has_run(&view) || own.is_some_and(|own| own.tags.contains_key(PREVIEW_OF)) {
-            is_planned = settings.iter().any(|one| one.name.as_str() == PLAN);
+            let plan = settings
+                .iter()
+                .find(|setting| setting.name.as_str() == PLAN);
+            is_planned = plan.is_some();
+            existing.has_first_plan =
+                plan.is_some_and(|plan| plan.value.as_deref() == Some(FIRST_PLAN));
         }
         add_own(view, settings, &mut existing);
     }
-    let is_off = existing
-        .variables
-        .get(PLAN)
-        .is_some_and(|value| value == "off");
+    let chosen = existing.variables.get(PLAN);
+    let is_off = chosen.is_some_and(|value| value == "off");
+    existing.has_first_plan = chosen.map_or(existing.has_first_plan, |value| value == FIRST_PLAN);
     Ok((existing, is_planned && !is_off))
 }
 
@@ -107,6 +112,10 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
             shares_variables: one.interpolates && !one.has_environment,
         };
         existing.types.insert(one.name.to_string(), existing_type);
+        let is_kept = |path: &&String| view.keep.iter().any(|kept| kept.path() == Path::new(path));
+        existing
+            .volumes
+            .extend(one.volumes.iter().filter(|path| !is_kept(path)).cloned());
     }
     for SettingView {
         name,

@@ -45,7 +45,7 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         {
             Err(CommandError::usage(
                 action,
-                "--compose, --public and --dockerfile are for projects without a manifest",
+                "--compose, --public, --dockerfile and --translate are for projects without a manifest",
             ))
         }
         Some(_) => manifest::detect(
@@ -116,6 +116,7 @@ pub(super) async fn fit_runtimes(
                 follows_settings: support == ClusterSupport::Current,
                 ..flags.options().compose
             },
+            member: flags.member.as_deref(),
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
     };

@@ -8,8 +8,9 @@ use common::revision::Revision;
 
 use super::{DeployArguments, Deployment, Skip};
 use crate::error::CommandResult;
-use crate::projects::revision;
 use crate::projects::source::Source;
+use crate::projects::{revision, workspace};
+use crate::terminal::session;
 use crate::terminal::value::STANDARD_STREAM;
 
 /// Completes "could not …" before the application's name is known.
@@ -43,7 +44,10 @@ pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Dep
             .find(|file| file.is_file())
             .or_else(|| Some(path.clone()));
     }
-    let deployment = Deployment::of_source(&source, arguments)?;
+    // The directories above a fetched source are not the user's.
+    let is_fetched = top != arguments.directory || session::is_active();
+    let mut deployment = Deployment::of_source(&source, arguments)?;
+    deployment.widen_to_workspace(is_fetched.then_some(&top));
     Ok((source, deployment))
 }
 
@@ -72,6 +76,7 @@ impl Deployment {
             ..DeployArguments::default()
         };
         let mut deployment = Self::of_source(source, arguments)?;
+        deployment.widen_to_workspace(Some(&top));
         deployment.top = Some(top);
         if !folder.is_default() {
             deployment.skips = Skip::SameFiles;
@@ -98,6 +103,19 @@ impl Deployment {
             arguments,
             ..Self::default()
         })
+    }
+
+    /// Deploys a member of a workspace from the top of that, which must be in `limit`.
+    fn widen_to_workspace(&mut self, limit: Option<&PathBuf>) {
+        let arguments = &mut self.arguments;
+        if arguments.manifest.is_none()
+            && arguments.approach.chosen().is_none()
+            && let Some((top, member)) =
+                workspace::find(&arguments.directory, limit.map(PathBuf::as_path))
+        {
+            arguments.directory = top;
+            arguments.approach.member = Some(member);
+        }
     }
 
     pub(super) fn revision(&self) -> Option<Revision> {

@@ -1,11 +1,13 @@
 //! The plan of a draft: what a person must check, each line with the file that it comes from.
 
+use common::application::keep::KeptPath;
 use common::manifest::service;
 use common::plan::PlanItem;
 use common::toolchain::Tool;
 use serde_json::Value;
 
-use super::{APP, Command, Draft, Process, Program};
+use super::member::OWN_PROGRAMS;
+use super::{APP, BUILT_SERVER, Command, Draft, GUESS, Process, Program};
 use crate::pattern::pattern;
 
 impl Draft {
@@ -62,7 +64,7 @@ impl Draft {
             );
         }
         for (path, reason) in &self.keep {
-            conclude(reason, format!("the application stores data in `{path}`"));
+            conclude(reason, describe_kept(path, reason));
         }
         for (place, conclusion) in &self.conclusions {
             conclude(place, conclusion.clone());
@@ -103,6 +105,12 @@ impl Process {
                 let preamble = pattern!(
                     r"^(export PORT_\w+=\$PORT; )*(cd (~|~/current|/app/current) && )(exec )?"
                 );
+                let text = text
+                    .strip_prefix(OWN_PROGRAMS)
+                    .map_or(text.as_str(), |rest| rest.trim_start_matches("exec "));
+                if text == BUILT_SERVER {
+                    return format!("`{name}` runs the server that the build has made");
+                }
                 format!("`{name}` runs `{}`", preamble.replace(text, ""))
             }
             Program::Files(root) => format!("the files in `{root}` are served"),
@@ -117,6 +125,13 @@ impl Process {
             },
         }
     }
+}
+
+/// The line for a kept path. One from a line of code is a guess, unlike one from a whole file or another platform's.
+fn describe_kept(path: &KeptPath, place: &str) -> String {
+    let is_guess = pattern!(r"\.([cm]?[jt]sx?|py|rb|php):\d+$").is_match(place);
+    let ending = if is_guess { GUESS } else { "" };
+    format!("the application stores data in `{path}`{ending}")
 }
 
 /// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.

@@ -242,13 +242,13 @@ fn script(text: &mut String, indent: &str, plugin: &str, all: &[Command]) -> fmt
 }
 
 fn commands(text: &mut String, indent: &str, all: &[Command]) -> fmt::Result {
-    for Command {
-        text: command,
-        reason,
-        ..
-    } in all
-    {
-        writeln!(text, "{indent}- {}   # {reason}", quoted(command))?;
+    for command in all {
+        writeln!(
+            text,
+            "{indent}- {}   # {}",
+            quoted(&command.located()),
+            command.reason
+        )?;
     }
     Ok(())
 }

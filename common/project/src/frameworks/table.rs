@@ -1,7 +1,7 @@
 //! An entry for each framework and tool. The more specific ones come first.
 
 use super::Output::{Pages, Server, SinglePage};
-use super::Sign::{NoPath, NoText, Package, Path, Text};
+use super::Sign::{Current, NoPath, NoText, Package, Path, Text};
 use super::{Framework, Migration, SECRET_LENGTH, Sign, URL};
 
 /// The servers of Django and Flask, and of FastAPI. `{app}` is the application, which `python::server` finds.
@@ -55,6 +55,14 @@ const NO_OTHER_SERVER: Sign = NoText(
     r"aiohttp|tornado|http\.server|\bPORT\b",
 );
 
+/// Version 8 of Prisma has other commands.
+const PRISMA_8: &str = r#""prisma": *"[~^]?([89]|\d\d)\b|"@prisma/orm-"#;
+const NEW_PRISMA: Sign = Text(r"^package\.json$", PRISMA_8);
+const OLD_PRISMA: Sign = NoText(r"^package\.json$", PRISMA_8);
+const NEXT_EXPORT: &str = r#"(?m)^[^/\n]*\boutput: *['"]export"#;
+
+const CONDITIONAL_OUTPUT: &str = r"(\?|&&|\bif \([^{]*)\s*\{[^}]*\boutput:";
+
 const DRIZZLE_SCRIPT: &str = r"drizzle-kit (migrate|push:)|\bmigrate\.[cm]?[jt]s";
 /// Before version 0.21, the command for Drizzle names the database.
 const OLD_DRIZZLE: Sign = Text(r"^package\.json$", r#""drizzle-kit": *"[~^]?0\.(19|20)\."#);
@@ -67,6 +75,8 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration("python {file} migrate --noinput", r"\bmigrate\b"), ..DEFAULT },
     Framework { name: "Flask", signs: &[Package("flask")], variables: &[TRUST_ROUTER], ..DEFAULT },
     Framework { name: "FastAPI", signs: &[Package("fastapi|starlette")], variables: &[TRUST_ROUTER], ..DEFAULT },
+    Framework { name: "FastHTML", signs: &[Current, Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")], variables: &[TRUST_ROUTER],
+        output: Some(Server("uvicorn main:app --host 0.0.0.0 --port $PORT")), ..DEFAULT },
     Framework { signs: &[Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", "import streamlit"), NO_OTHER_SERVER], ..STREAMLIT },
     Framework { signs: &[Package("streamlit"), Path(r"^(app|main)\.py$"), NO_OTHER_SERVER], ..STREAMLIT },
 
@@ -89,6 +99,8 @@ pub(super) const NODE: &[Framework] = &[
         setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
     Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
         output: Some(Server("node .output/server/index.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
+    Framework { name: "Next.js", signs: &[Current, Package("next"), Text(r"^next\.config\.", NEXT_EXPORT), NoText(r"^next\.config\.", CONDITIONAL_OUTPUT)], replaces: Some("next start"),
+        output: Some(Pages("out", "_next/static", "next build")), ..DEFAULT },
     // Next.js can be part of the project's own server.
     Framework { name: "Next.js", signs: &[Package("next"), NoPath(r"^server\.js$")], development: &["next dev"],
         output: Some(Server("next start")), variables: &[("NEXT_TELEMETRY_DISABLED", "1")], ..DEFAULT },
@@ -102,6 +114,14 @@ pub(super) const NODE: &[Framework] = &[
     Framework { name: "NestJS", signs: &[Package("@nestjs/core"), Text(r"^package\.json$", r#""build": *"[^"]*nest build"#)],
         finish: Some("[ -e dist/main.js ] || [ ! -e dist/src/main.js ] || ln -s src/main.js dist/main.js"),
         output: Some(Server("node dist/main")), replaces: Some("nest start"), ..DEFAULT },
+    // Its `start` is meant to run in the result of the build.
+    Framework { name: "AdonisJS", signs: &[Current, Package("@adonisjs/core"), Path(r"^bin/server\.ts$")], finish: Some("mkdir -p build/tmp"),
+        output: Some(Server("node build/bin/server.js")), replaces: Some("node bin/server.js"),
+        variables: &[ALL_ADDRESSES], secrets: &[("APP_KEY", 32)], ..DEFAULT },
+    Framework { name: "Lucid", signs: &[Current, Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
+        migration: migration("PORT=3333 node build/ace.js migration:run --force", r"migration:run.*--force"), ..DEFAULT },
+    Framework { name: "Expo", signs: &[Current, Package("expo"), Package("react-native-web")], replaces: Some("expo start"),
+        output: Some(Pages("dist", "_expo/static", "expo export --platform web")), ..DEFAULT },
     // For Vercel, it only exports its application in production.
     Framework { name: "Express", signs: &[Package("express"), Text(r"^(src/|api/)?(app|server|index)\.js$", r"(?s)\nif \([\w.]*NODE_ENV !==? .production.\) \{[^}]*\.listen\(.*\nmodule\.exports = app")],
         output: Some(Server("node -e 'require(process.argv[1]).listen(process.env.PORT)' ./{file}")), replaces: Some("node"), ..DEFAULT },
@@ -130,11 +150,16 @@ pub(super) const NODE: &[Framework] = &[
     // With `strict`, `push` asks a question, and succeeds without changes if there is no terminal.
     Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Text(r"^drizzle\.config\.", r"strict: *true")],
         finish: Some("sed -i 's/strict: *true/strict: false/' drizzle.config.*"), ..DEFAULT },
+    Framework { name: "Prisma", signs: &[Package("prisma"), NEW_PRISMA, Path(r"(^|/)migrations/.+/migration\.(json|ts)$")],
+        migration: migration("npx prisma db migrate", r"prisma db migrate"), ..DEFAULT },
+    // `init` only adds what is missing.
+    Framework { name: "Prisma", signs: &[Package("prisma"), NEW_PRISMA], setup: Some("npx prisma contract emit"),
+        migration: migration("npx prisma db init", r"prisma db (init|update)"), ..DEFAULT },
     // Without migrations, `push` refuses changes that would lose data.
-    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
+    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
         migration: migration("npx prisma migrate deploy", r"prisma migrate deploy"), ..DEFAULT },
-    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$")], setup: Some("npx prisma generate"), ..DEFAULT },
-    Framework { name: "Prisma", signs: &[Package("prisma"), Path(r"\.prisma$"), NoText(r"\.prisma$", r#"provider *= *"mongodb""#)],
+    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$")], setup: Some("npx prisma generate"), ..DEFAULT },
+    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), NoText(r"\.prisma$", r#"provider *= *"mongodb""#)],
         migration: migration("npx prisma db push", r"prisma db push"), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("pg|postgres"), OLD_DRIZZLE], migration: migration("npx drizzle-kit push:pg", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("mysql2"), OLD_DRIZZLE], migration: migration("npx drizzle-kit push:mysql", DRIZZLE_SCRIPT), ..DEFAULT },
@@ -160,6 +185,8 @@ pub(super) const RUBY: &[Framework] = &[
     Framework { name: "Rails", signs: &[Path(r"^bin/rails$")], output: Some(Server("rails server -b 0.0.0.0 -p $PORT")),
         secrets: &[("SECRET_KEY_BASE", SECRET_LENGTH)], ..DEFAULT },
     Framework { name: "Active Record", signs: &[Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/(migrate/|schema\.rb$)")],
+        migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
+    Framework { name: "Active Record", signs: &[Current, Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/\w+_schema\.rb$")],
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
     Framework { name: "Active Storage", signs: &[Text(r"^config/environments/production\.rb$", r"(?m)^\s*config.active_storage.service = :local"), Text(r"^db/schema\.rb$", "active_storage_blobs")],
         keep: &["storage"], ..DEFAULT },

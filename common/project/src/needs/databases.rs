@@ -1,5 +1,6 @@
 //! Concludes a project's databases from its drivers, and gives each the variables by which the project finds it.
 
+pub(super) mod connection;
 mod credentials;
 
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ const SQL: [Product; 2] = [
     Product {
         plugin: POSTGRES,
         name: "db",
-        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|psycopg-c|asyncpg|pg8000|django-heroku|django-on-heroku|pg|postgres|pg-promise|@prisma/adapter-pg",
+        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|psycopg-c|asyncpg|pg8000|django-heroku|django-on-heroku|pg|postgres|pg-promise|@prisma/adapter-pg|@prisma/orm-postgres",
         words: r"(?i)postg|pgsql|^PG",
     },
     Product {
@@ -99,17 +100,35 @@ pub(super) fn add(
             continue;
         }
         // An example can be older than the code.
-        let is_read = addresses
+        let has_code = addresses
             .iter()
-            .any(|(_, variable)| !variable.line.is_empty())
-            || (is_sql
-                && (environments::find(survey, draft).is_some()
-                    || add_implicit(survey, django, &mut env)));
+            .any(|(_, variable)| !variable.line.is_empty());
+        let is_adapted = is_sql && environments::find(survey, draft).is_some();
+        let is_read = has_code || is_adapted || is_sql && add_implicit(survey, django, &mut env);
         let is_doubtful = addresses.is_empty() || survey.packages.has("sqlite3|better-sqlite3");
-        if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
+        let has_service = survey.existing.services.contains_key(product.plugin);
+        let is_declared = draft
+            .databases
+            .iter()
+            .any(|database| database.plugin == product.plugin && database.is_used);
+        let is_open = survey.source.has_current_plan() && !has_service && !is_declared;
+        let gap = if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
+            Some("no variable is known to lead to it".to_owned())
+        } else if is_open
+            && !is_adapted
+            && !django.is_some_and(|settings| is_sql && settings.is_adaptable)
+        {
+            connection::complete(survey, product, &mut env);
+            connection::gap(survey, product, (variables, &env))
+        } else {
+            None
+        };
+        if let Some(gap) = gap {
+            if is_open {
+                connection::report(product.plugin, &gap, &reason, draft);
+            }
             continue;
         }
-        let has_service = survey.existing.services.contains_key(product.plugin);
         if is_sql && (has_service || survey.existing.kept.is_none()) {
             storage = Storage::Service(product.plugin);
         }
@@ -288,9 +307,9 @@ fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
     let names: Vec<&str> = database.env.keys().map(String::as_str).collect();
     if !names.is_empty() {
         let title = service::database(database.plugin).map_or("", |kind| kind.title);
-        draft.explain(
+        draft.guess(
             &database.reason,
-            format!("it finds its {title} by {}", names.join(", ")),
+            &format!("it finds its {title} by {}", names.join(", ")),
         );
     }
     let is_default = |name: &str| default_variables(database.plugin).any(|usual| usual == name);

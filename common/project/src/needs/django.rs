@@ -6,14 +6,18 @@
 use common::launch::quoted;
 use serde_json::{Map, Value};
 
-use super::Survey;
 use super::databases::is_remote;
+use super::{Survey, generate};
 use crate::code::{Code, File, Match, expression};
 use crate::draft::{Command, Draft};
+use crate::frameworks::SECRET_LENGTH;
 use crate::pattern::{capture, pattern};
 
 const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER: &str = include_str!("django.py");
+/// The end of the wrapper, for settings that leave the key to a file that is not in the repository.
+const MISSING_KEY: &str =
+    "SECRET_KEY = setting(\"SECRET_KEY\") or os.getenv(\"SECRET_KEY\", \"\")\n";
 /// The wrapper's name is that of the settings with this ending. It is in the same package, so that imports happen in
 /// the same order.
 const SUFFIX: &str = "_paasmaker";
@@ -124,6 +128,19 @@ impl Settings {
         let text = WRAPPER
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
+        let text = if survey.source.has_current_plan() {
+            text + MISSING_KEY
+        } else {
+            text
+        };
+        if survey.source.has_current_plan() && self.files.find(pattern!("SECRET_KEY")).is_none() {
+            generate(
+                survey.existing,
+                ("SECRET_KEY", SECRET_LENGTH),
+                &file.path,
+                draft,
+            );
+        }
         let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
         let summary = "these settings are used, with the cluster's hostnames, database and paths";
         draft

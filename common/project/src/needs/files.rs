@@ -5,8 +5,8 @@ use common::launch::quoted;
 use super::Survey;
 use super::databases::Storage;
 use super::variables::Variables;
-use crate::code::{File, expression};
-use crate::draft::Draft;
+use crate::code::{File, Match, expression};
+use crate::draft::{Draft, Program};
 use crate::keep::is_database;
 use crate::pattern::{capture, pattern};
 
@@ -47,6 +47,34 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
     }
 }
 
+/// True if a project uses SQLite, but no path of a database was found.
+pub(super) fn has_unknown_sqlite(survey: &Survey<'_>, draft: &Draft) -> bool {
+    let is_used = survey.packages.has("better-sqlite3|sqlite3|@libsql/client")
+        || survey.code.find(pattern!(r"(?i)sqlite|libsql")).is_some();
+    let has_volumes = draft.processes.iter().any(
+        |process| matches!(&process.program, Program::Image(keys) if keys.contains_key("volumes")),
+    );
+    is_used
+        && !has_volumes
+        && !draft
+            .keep
+            .iter()
+            .any(|(path, _)| is_database(&path.to_string()))
+}
+
+/// True if a path is the argument of a function that may put it into any directory, such as `tmpPath("db.sqlite3")`.
+fn has_unknown_base(found: &Match<'_>) -> bool {
+    let known = pattern!(
+        r"(?i)^(connect|\w*database|open|create_\w*engine|sequelize|drizzle|(get)?env|get|config|parse|sqlite\w*|init\w*)$"
+    );
+    let before = found
+        .line()
+        .split(found.group(0))
+        .next()
+        .unwrap_or_default();
+    capture(pattern!(r"(\w+)\( *$"), before).is_some_and(|function| !known.is_match(function))
+}
+
 /// Gives a value to the variable from which a project takes its SQLite file, if it has none.
 pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let names = pattern!(r"^(SQLALCHEMY_)?(DATABASE|DB|SQLITE)_(UR[IL]|PATH|FILE(_?NAME)?)$");
@@ -67,7 +95,7 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
             None => continue,
         };
         if is_open && !draft.is_image() && !pattern!(r"^/|:////").is_match(value) {
-            draft.explain(&variable.place, format!("{name} is `{value}`"));
+            draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.set(name, value);
         }
     }
@@ -81,6 +109,8 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db")
             .is_match(found.line())
     });
+    let in_code =
+        in_code.filter(|found| !(survey.source.has_current_plan() && has_unknown_base(found)));
     let mut paths: Vec<(String, String)> = Vec::new();
     for found in in_code.take(DATABASES_MAX) {
         let path = survey.code.path(found.file, found.group(0));

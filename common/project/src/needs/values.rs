@@ -48,9 +48,11 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
                 draft,
             );
         } else if let Some(value) = for_production(survey, name, variable) {
-            draft.explain(&variable.place, format!("{name} is `{value}`"));
+            draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.replace(name, value);
-        } else if draft.has_variable(name) {
+        } else if draft.has_variable(name)
+            || survey.source.has_current_plan() && draft.needs.generated.contains_key(name)
+        {
             continue;
         } else if let Some(value) = from_example(name, variable) {
             copied.push(name.as_str());
@@ -58,7 +60,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         } else if let Some(value) = for_tokens(name).filter(|_| {
             variable.is_required || (variable.default.is_none() && !variable.line.is_empty())
         }) {
-            draft.explain(&variable.place, format!("{name} is `{value}`"));
+            draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.set(name, value);
         } else if let Some(value) = without_mail(name).filter(|_| variable.is_required) {
             draft.set(name, value);
@@ -174,11 +176,13 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         // Where any text counts as true, only an empty one turns it off.
         let is_parsed = pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line)
             && !variable.line.contains("bool(os.");
-        let off = capture(pattern!(r#"!= *['"](\w+)"#), &variable.line).unwrap_or(if is_parsed {
-            "0"
-        } else {
-            ""
-        });
+        let is_spelled = survey.source.has_current_plan() && !variable.line.contains("int(");
+        let usual = match variable.default.as_deref().and_then(switched_off) {
+            _ if !is_parsed => "",
+            Some(off) if is_spelled => off,
+            Some(_) | None => "0",
+        };
+        let off = capture(pattern!(r#"!= *['"](\w+)"#), &variable.line).unwrap_or(usual);
         (variable.is_required || variable.default.is_some() || is_parsed).then(|| off.to_owned())
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?(ENV|ENVIRONMENT)$|^FLASK_CONFIG$").is_match(name) {
         let named = survey
@@ -190,6 +194,21 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
     } else {
         None
     }
+}
+
+/// The value that turns a switch off, in the spelling of one of its values.
+fn switched_off(sample: &str) -> Option<&'static str> {
+    let spellings = [
+        ["True", "False"],
+        ["true", "false"],
+        ["TRUE", "FALSE"],
+        ["yes", "no"],
+        ["on", "off"],
+    ];
+    spellings
+        .into_iter()
+        .find(|pair| pair.contains(&sample))
+        .map(|[_, off]| off)
 }
 
 /// The value in an example file, if the application has no other and it can be meant for production.

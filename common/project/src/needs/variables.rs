@@ -45,7 +45,7 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
         add_reads(survey, file, &mut all);
         match survey.language {
             runtime::PYTHON => add_settings_classes(file, &mut all),
-            runtime::NODE => add_lists(file, &mut all),
+            runtime::NODE => add_lists(survey, file, &mut all),
             _ => {}
         }
     }
@@ -247,7 +247,7 @@ fn add_settings_classes(file: &File, all: &mut Variables) {
 }
 
 /// Adds JavaScript's lists of variables: `const { A, B } = process.env`, SvelteKit's imports, and schemas.
-fn add_lists(file: &File, all: &mut Variables) {
+fn add_lists(survey: &Survey<'_>, file: &File, all: &mut Variables) {
     let lists = pattern!(r#"\{([^{}]*)\}\s*(?:=\s*process\.env\b|from ['"]\$env/(static)/)"#);
     for list in file.matches(lists) {
         for item in
@@ -257,11 +257,14 @@ fn add_lists(file: &File, all: &mut Variables) {
             record(all, &item[1], &list, (default, !list.group(2).is_empty()));
         }
     }
-    let fields = pattern!(r"\b([A-Z][A-Z0-9_]+): *(z|Joi|joi|v)\s*\.");
+    let fields = pattern!(r"\b([A-Z][A-Z0-9_]+): *(z|Joi|joi|v|Env\.schema)\s*\.");
     for field in file
         .matches(fields)
         .filter(|_| pattern!(r"(?i)env|config|module").is_match(&file.path))
     {
+        if field.group(2) == "Env.schema" && survey.uses("AdonisJS").is_none() {
+            continue;
+        }
         let rule = expression(field.after(), &[',']);
         let default = rule.split_once("default(").map(|(_, value)| value);
         record(all, field.group(1), &field, (default, false));

@@ -24,7 +24,7 @@ const LOCKS: [(&str, &str); 6] = [
 ];
 
 /// A package manager.
-pub(super) struct PackageManager {
+pub(crate) struct PackageManager {
     /// The name of its program.
     pub(super) name: &'static str,
     pub(super) lock: Option<&'static str>,
@@ -98,7 +98,7 @@ impl PackageManager {
     }
 
     /// The command with these arguments.
-    pub(super) fn command(&self, arguments: &str) -> String {
+    pub(crate) fn command(&self, arguments: &str) -> String {
         match self.npx_package() {
             // Yarn's own way of finding packages works only for programs that it starts.
             Some(package) if package.starts_with("@yarnpkg") => {

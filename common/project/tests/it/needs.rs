@@ -1,6 +1,10 @@
 //! The plans of new applications. Each small project stands for a kind of project that has failed.
 
+mod declared;
+mod guesses;
 mod node;
+mod results;
+mod workspaces;
 
 use common::manifest;
 use project::{Approach, Existing};
@@ -27,6 +31,14 @@ fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
     let lines = found.reasons().into_iter().chain(found.notices());
     let lines: Vec<String> = lines.chain(generated).chain(required).collect();
     format!("{text}\n{}", lines.join("\n"))
+}
+
+/// An application that was first deployed with the first rules for plans.
+fn first_plan() -> Existing {
+    Existing {
+        has_first_plan: true,
+        ..Existing::default()
+    }
 }
 
 /// Checks that the plan has each text, or lacks it if it begins with `!`.
@@ -269,7 +281,7 @@ fn rails_and_laravel_get_their_keys_and_migrations() {
         ],
         &[
             "artisan migrate --force",
-            "by DB_CONNECTION, DB_HOST",
+            "by DB_CONNECTION, DB_DATABASE, DB_HOST, DB_PASSWORD",
             "generate APP_KEY",
             "`storage/app",
         ],

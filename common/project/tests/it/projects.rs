@@ -83,6 +83,7 @@ fn detect_for(
         approach,
         existing,
         compose,
+        member: None,
     };
     recognise("My shop!", &source)
 }

@@ -31,7 +31,23 @@ pub(super) fn templates(
     let has_bare_names = ["HOST", "PASSWORD", "DATABASE"]
         .iter()
         .all(|name| variables.contains_key(*name));
-    let all = variables.iter().filter(belongs);
+    // Next to the usual name, `GEO_DATABASE_URL` is for something else, unless its example says otherwise.
+    let is_second = |(name, variable): &(&String, &Variable)| {
+        let is_alias = pattern!(r"^(DIRECT|SQLALCHEMY|PRISMA|APP|DJANGO|PROD|PRODUCTION|A?SYNC)_")
+            .is_match(name);
+        survey.source.has_current_plan()
+            && variables.contains_key("DATABASE_URL")
+            && name.ends_with("_DATABASE_URL")
+            && !is_alias
+            && !own.is_match(name)
+            && !variable
+                .samples()
+                .filter_map(scheme)
+                .any(|scheme| own.is_match(scheme))
+    };
+    let all = variables
+        .iter()
+        .filter(|entry| belongs(entry) && !is_second(entry));
     all.filter_map(|(name, variable)| {
         Some((
             name.clone(),

@@ -113,7 +113,10 @@ fn a_variable_for_tests_never_leads_to_the_database() {
     let server = "const { PGHOST, PGUSER } = process.env\nconnect(process.env.TEST_DATABASE_URL)\n";
     check(
         &[("package.json", &package("pg", "")), ("server.js", server)],
-        &["by PGHOST, PGPORT, PGUSER", "!TEST_DATABASE_URL:"],
+        &[
+            "by PGDATABASE, PGHOST, PGPASSWORD, PGPORT, PGUSER",
+            "!TEST_DATABASE_URL:",
+        ],
     );
 }
 
@@ -245,7 +248,7 @@ open(path.join(dataDir, 'shop.sqlite'))\nstore({ dir, db: 'sessions.sqlite' })\n
             ("var/sessions.sqlite", ""),
             (".env.example", "DB_HOST=localhost\n"),
         ],
-        &["`data/shop.sqlite`", "`var/sessions.sqlite`", "!MySQL"],
+        &["`data/shop.sqlite`", "`var/sessions.sqlite`", "!is a MySQL"],
     );
 }
 
@@ -384,7 +387,7 @@ fn nothing_in_a_build_or_a_release_waits_for_an_answer() {
 fn a_project_that_reads_no_port_gets_a_variable_for_it() {
     let server = (
         "server.js",
-        "const { DB_PROD_HOST, DB_USER, ADMIN_PASSWORD } = process.env",
+        "const { DB_PROD_HOST, DB_USER, DB_PASS, DB_NAME, ADMIN_PASSWORD } = process.env",
     );
     check(
         &[("package.json", &package("pg", "")), server],

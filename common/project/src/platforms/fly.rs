@@ -2,11 +2,12 @@
 
 use toml::de::{DeTable, DeValue};
 
-use super::Source;
-use super::docker::with_port;
-use super::draft::{Command, Draft, Process, Program, WEB};
+use super::{add_disk, image_of, program};
+use crate::Source;
+use crate::docker::with_port;
+use crate::draft::{Command, Draft, Process, WEB};
 
-pub(super) const FILE: &str = "fly.toml";
+pub(crate) const FILE: &str = "fly.toml";
 /// Keys that have no meaning here, or whose effect is automatic.
 const IGNORED_KEYS: [&str; 8] = [
     "app",
@@ -63,10 +64,11 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
                 let first = texts.first().map(|(name, _, _)| *name);
                 let public = served(&root).or(default).or(first);
                 // These replace the command of an image.
+                let image = image_of(draft);
                 draft.processes.clear();
                 for (name, command, reason) in &texts {
                     let (command, _) = with_port(command, &port(&root));
-                    let mut process = Process::new(name, Program::Shell(command), reason);
+                    let mut process = Process::new(name, program(image.as_ref(), &command), reason);
                     process.is_worker = public != Some(*name);
                     draft.processes.push(process);
                 }
@@ -76,12 +78,39 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
                     draft.release = vec![Command::new(command, &reason)];
                 }
             }
+            "mounts" if source.has_current_plan() => {}
             "mounts" => draft.notice(format!(
                 "{position}: `mounts` is not carried over: let the program write below its own directory, and run `pm keep APP PATH`"
             )),
             name if IGNORED_KEYS.contains(&name) => {}
             name => draft.notice(format!("{position}: `{name}` is not carried over")),
         }
+    }
+    if source.has_current_plan() {
+        add_port_and_mounts(&root, draft);
+    }
+}
+
+fn add_port_and_mounts(root: &DeTable<'_>, draft: &mut Draft) {
+    let mounts = value(root, "mounts");
+    let listed = mounts.and_then(DeValue::as_array).into_iter().flatten();
+    for mount in listed.map(|mount| mount.get_ref()).chain(mounts) {
+        if let Some(path) = mount
+            .as_table()
+            .and_then(|mount| value(mount, "destination")?.as_str())
+        {
+            add_disk(path, FILE, draft);
+        }
+    }
+    if draft.is_image()
+        && value(root, "http_service").is_some()
+        && let Ok(port) = port(root).parse::<u16>()
+        && let Some(web) = draft
+            .processes
+            .iter_mut()
+            .find(|process| !process.is_worker)
+    {
+        web.keys.insert("port", port.into());
     }
 }
 

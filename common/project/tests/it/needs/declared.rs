@@ -1,0 +1,267 @@
+//! What a project declares is taken as it is: its Dockerfile, and the files of other platforms.
+
+use common::api::runtimes::RuntimeView;
+use common::manifest;
+use project::{Approach, Existing};
+
+use super::{FLASK, Files, assert_has, check, first_plan};
+use crate::projects::detect_with;
+
+const DOCKERFILE: (&str, &str) = (
+    "Dockerfile",
+    "FROM node:22\nWORKDIR /srv/notes\nCOPY . .\nCMD node main.js\n",
+);
+const PACKAGE: (&str, &str) = ("package.json", r#"{"main": "main.js"}"#);
+const RENDER: &str = "services:
+  - type: worker
+    name: mail
+    runtime: python
+    startCommand: python mail.py
+    envVars: [{key: ROLE, value: worker}]
+  - type: web
+    name: shop
+    runtime: python
+    buildCommand: pip install -r requirements.txt && python make.py && flask db upgrade
+    startCommand: gunicorn app:app
+    healthCheckPath: /up
+    numInstances: 3
+    disk: {name: files, mountPath: /var/data}
+    envVars:
+      - {key: ROLE, value: site}
+      - {key: FILES, value: /var/data/files}
+      - {key: SIGNATURE, generateValue: true}
+      - {key: PARTNER, sync: false}
+      - {key: STORE, fromDatabase: {name: main, property: connectionString}}
+      - {key: QUEUE, fromService: {type: keyvalue, name: jobs, property: connectionString}}
+      - fromGroup: shared
+  - {type: cron, name: report, runtime: python, schedule: '0 3 * * *', startCommand: python report.py}
+  - {type: keyvalue, name: jobs}
+  - {type: web, name: docs, runtime: static, rootDir: docs}
+databases: [{name: main}]
+envVarGroups: [{name: shared, envVars: [{key: REGION, value: north}]}]
+";
+
+/// The manifest and the plan of a new application on a cluster with these runtimes.
+fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &Existing) -> String {
+    let found = detect_with(files, runtimes, Approach::Best, Some(existing)).unwrap();
+    let text = &found.manifest;
+    manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
+    format!(
+        "{text}\n{}",
+        [found.reasons(), found.notices()].concat().join("\n")
+    )
+}
+
+#[track_caller]
+fn check_new(files: &Files<'_>, expected: &[&str]) {
+    assert_has(&new_plan(files, &[], &Existing::default()), expected);
+}
+
+/// D8
+#[test]
+fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere() {
+    let files = [DOCKERFILE, PACKAGE, ("main.js", "")];
+    let without_buildah = [RuntimeView {
+        plugin: "paasmaker.runtime.node".to_owned(),
+        version: "22.1.0".to_owned(),
+        nodes: 1,
+    }];
+
+    check_new(&files, &["`web` is built with buildah", "!not built"]);
+    assert_has(
+        &new_plan(&files, &without_buildah, &Existing::default()),
+        &[
+            "`web` runs `node main.js`",
+            "is not built as an image, because that takes a node with",
+        ],
+    );
+    check(&files, &["`web` runs `node main.js`", "!buildah"]);
+    assert_has(
+        &new_plan(&files, &[], &first_plan()),
+        &["`web` runs `node main.js`"],
+    );
+}
+
+#[test]
+fn paths_that_a_translation_would_keep_become_volumes() {
+    let with = |code| [DOCKERFILE, PACKAGE, ("main.js", code)];
+
+    check_new(
+        &with("multer({dest: 'uploads'})\nnew sqlite.Database('data/notes.db')"),
+        &[r#"volumes: ["/srv/notes/data","/srv/notes/uploads"]"#],
+    );
+    check_new(
+        &with("new sqlite.Database('notes.db')"),
+        &[
+            "`web` runs `node main.js`",
+            "an image cannot keep `notes.db`",
+        ],
+    );
+}
+
+/// D7
+#[test]
+fn image_gets_the_database_and_the_variables_of_app_json() {
+    let declared = r#"{"addons": ["mongolab:sandbox"], "env": {"MOUNT": "/api", "MASTER": {"generator": "secret"}}}"#;
+
+    check_new(
+        &[DOCKERFILE, ("app.json", declared)],
+        &[
+            "buildah",
+            "`db` is a MongoDB",
+            "MOUNT: \"/api\"",
+            "MASTER is a generated secret",
+        ],
+    );
+}
+
+#[test]
+fn fly_gives_an_image_its_processes_port_and_volume() {
+    let fly = "[processes]\napp = 'node main.js'\nmail = 'node mail.js'\n[http_service]\ninternal_port = 3000\n[[mounts]]\ndestination = '/data'\n[deploy]\nrelease_command = 'node migrate.js'\n";
+
+    check_new(
+        &[DOCKERFILE, ("fly.toml", fly)],
+        &[
+            "port: 3000",
+            "launch_command: \"node mail.js\"",
+            r#"volumes: ["/data"]"#,
+            "`node migrate.js` runs before each release",
+            "!not carried over",
+        ],
+    );
+}
+
+#[test]
+fn render_gives_commands_variables_databases_and_the_disk() {
+    let files = [
+        ("render.yaml", RENDER),
+        ("requirements.txt", "flask"),
+        ("app.py", FLASK),
+    ];
+
+    check(
+        &files,
+        &[
+            "`web` runs `gunicorn app:app`",
+            "`mail` runs `python mail.py`",
+            "render.yaml:7: `python make.py`",
+            "`flask db upgrade` runs before each release",
+            "runspec: \"0 3 * * *\"",
+            r#"health: {"path":"/up"}"#,
+            "\n    ROLE: \"site\"",
+            "\n      ROLE: \"worker\"",
+            "REGION: \"north\"",
+            "FILES: \"/app/disk/files\"",
+            "stores data in `disk`",
+            "generate SIGNATURE",
+            "`PARTNER` has no value",
+            "`main` is a PostgreSQL",
+            "STORE: \"{url}\"",
+            "QUEUE: \"{url}\"",
+            "`numInstances` is not carried over",
+            "`docs` has other code",
+            "!is not read",
+        ],
+    );
+    assert_has(
+        &super::plan_for(&files, &first_plan()),
+        &["render.yaml is not read", "!mail.py"],
+    );
+}
+
+#[test]
+fn railway_gives_commands_and_names_what_is_left_out() {
+    let railway = r#"{"build": {"builder": "RAILPACK", "buildCommand": "npm ci && npm run bundle"},
+        "deploy": {"startCommand": "node out.js", "preDeployCommand": ["node up.js"], "numReplicas": 2, "cronSchedule": null}}"#;
+
+    check(
+        &[
+            ("railway.json", railway),
+            ("package.json", r#"{"scripts": {"build": "x"}}"#),
+        ],
+        &[
+            "`npm run bundle`",
+            "!run build",
+            "!npm ci",
+            "`web` runs `node out.js`",
+            "`node up.js` runs before",
+            "`numReplicas` is not carried",
+            "!cronSchedule",
+        ],
+    );
+}
+
+#[test]
+fn broken_files_of_platforms_are_left_out_with_their_cause() {
+    for (file, cause) in [
+        ("render.yaml", "render.yaml:1"),
+        ("railway.json", "not a JSON object"),
+    ] {
+        check(
+            &[(file, "a: ["), PACKAGE, ("main.js", "")],
+            &[cause, "`web` runs `node main.js`"],
+        );
+    }
+}
+
+#[test]
+fn volumes_follow_the_last_stage_and_outlast_their_guess() {
+    let stages = (
+        "Dockerfile",
+        "FROM node AS build\nWORKDIR /build\nFROM node\nWORKDIR srv\nCMD node main.js\n",
+    );
+    let running = Existing {
+        volumes: ["/srv/data".to_owned()].into(),
+        ..Existing::default()
+    };
+
+    let plan = new_plan(
+        &[stages, PACKAGE, ("main.js", "multer({dest: 'uploads'})")],
+        &[],
+        &running,
+    );
+
+    assert_has(&plan, &[r#"volumes: ["/srv/data","/srv/uploads"]"#]);
+}
+
+#[test]
+fn path_outside_of_the_declared_volumes_gets_a_warning() {
+    let dockerfile = format!("{}VOLUME /srv/notes/data\n", DOCKERFILE.1);
+    let with = |code| {
+        [
+            ("Dockerfile", dockerfile.as_str()),
+            PACKAGE,
+            ("main.js", code),
+        ]
+    };
+
+    check_new(
+        &with("new sqlite.Database('notes.db')"),
+        &["buildah", "`notes.db`, which no volume keeps"],
+    );
+    check_new(
+        &with("new sqlite.Database('data/notes.db')"),
+        &["buildah", "!no volume keeps"],
+    );
+}
+
+#[test]
+fn optional_driver_counts_if_the_dockerfile_installs_it() {
+    let project = (
+        "pyproject.toml",
+        "[project]\n[project.optional-dependencies]\nlive = [\"psycopg\"]\n",
+    );
+    let dockerfile = (
+        "Dockerfile",
+        "FROM python\nRUN pip install .[live]\nCMD python app.py\n",
+    );
+
+    check_new(
+        &[
+            dockerfile,
+            project,
+            ("app.py", "os.environ['DATABASE_URL']"),
+        ],
+        &["`db` is a PostgreSQL"],
+    );
+}

@@ -1,0 +1,133 @@
+//! What is built, what runs, and what its first page needs.
+
+use project::page_links;
+
+use super::{assert_has, check, django, first_plan, plan_for};
+
+const BUILT_SERVER: &str = "`web` runs the server that the build has made";
+
+/// D1
+#[test]
+fn vite_without_a_page_is_decided_after_the_build() {
+    let package = (
+        "package.json",
+        r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "8"}}"#,
+    );
+
+    check(&[package], &[BUILT_SERVER]);
+    check(
+        &[package, ("index.html", "")],
+        &[
+            "the files in `dist` are served",
+            "Finds the site that the build has made",
+        ],
+    );
+    assert_has(
+        &plan_for(&[package], &first_plan()),
+        &["the files in `dist` are served", "!Finds the site"],
+    );
+}
+
+/// D3
+#[test]
+fn javascript_of_a_python_project_is_built_before_its_files_are_collected() {
+    let mut files = django(
+        "Django",
+        "INSTALLED_APPS = ['django.contrib.staticfiles']\n",
+    );
+    files.push(("package.json", r#"{"scripts": {"build": "tailwindcss"}}"#));
+
+    let plan = plan_for(&files, &project::Existing::default());
+
+    assert!(
+        plan.find("npm run build").unwrap() < plan.find("collectstatic").unwrap(),
+        "{plan}"
+    );
+    assert_has(&plan_for(&files, &first_plan()), &["!npm"]);
+}
+
+/// D11
+#[test]
+fn frameworks_get_their_commands_for_production() {
+    let package = |start: &str, names: &str| {
+        format!(
+            r#"{{"scripts": {{"build": "make", "start": "{start}"}}, "dependencies": {{{names}}}}}"#
+        )
+    };
+    let adonis = package(
+        "node bin/server.js",
+        r#""@adonisjs/core": "7", "@adonisjs/lucid": "22""#,
+    );
+    let next = package("next start", r#""next": "16""#);
+    let expo = r#"{"scripts": {"start": "expo start"}, "dependencies": {"expo": "55", "react-native-web": "1"}}"#;
+
+    check(
+        &[
+            ("package.json", &adonis),
+            ("bin/server.ts", ""),
+            ("database/migrations/1.ts", ""),
+        ],
+        &[
+            "`web` runs `node build/bin/server.js`",
+            "migration:run --force` runs before",
+            "generate APP_KEY",
+        ],
+    );
+    check(
+        &[
+            ("package.json", &next),
+            ("next.config.ts", "export default { output: 'export' }"),
+        ],
+        &["the files in `out` are served"],
+    );
+    check(
+        &[
+            ("package.json", &next),
+            (
+                "next.config.ts",
+                "// output: 'export'\nconst phone = mobile ? { output: 'export' } : {}",
+            ),
+        ],
+        &["`web` runs `npm start`"],
+    );
+    check(
+        &[("package.json", expo)],
+        &[
+            "expo export --platform web",
+            "the files in `dist` are served",
+        ],
+    );
+    check(
+        &[
+            ("requirements.txt", "python-fasthtml"),
+            ("main.py", "app, rt = fast_app()\nserve()\n"),
+        ],
+        &["uvicorn main:app"],
+    );
+}
+
+#[test]
+fn gradle_builds_the_project_that_has_the_program() {
+    let files = [
+        ("settings.gradle.kts", "include(\"app\")"),
+        (
+            "app/build.gradle.kts",
+            "application {\n    mainClass = \"App\"\n}\n",
+        ),
+        ("app/src/main/java/App.java", "void main() {}"),
+    ];
+
+    check(&files, &["app:installDist", "app/build/install/", "!javac"]);
+}
+
+#[test]
+fn page_needs_its_style_sheets_and_scripts() {
+    let links = page_links(
+        r#"<BASE href=/shop/><link href='a.css?v=1&amp;w=2' rel="stylesheet"><link rel=icon href=icon.png>
+        <!-- <script src="old.js"></script> --><script>write('<link rel=stylesheet href=late.css>')</script>
+        <SCRIPT data-src="lazy.js" SRC = b.js></SCRIPT><link rel=modulepreload href=b.js>"#,
+    );
+
+    assert_eq!(links.base.as_deref(), Some("/shop/"));
+    assert_eq!(links.files, ["a.css?v=1&w=2", "b.js"]);
+}

@@ -1,0 +1,136 @@
+//! A workspace is one build, in which each application is a type.
+
+use project::needs_workspace;
+
+use super::{Files, assert_has, check, plan_for};
+
+const WORKSPACE: &Files<'static> = &[
+    (
+        "package.json",
+        r#"{"workspaces": ["apps/*", "packages/**", "!apps/old"], "scripts": {"build": "turbo build"}}"#,
+    ),
+    (".env.example", "REGION=north"),
+    (
+        "apps/web/package.json",
+        r#"{"name": "web", "scripts": {"build": "vite build"}, "devDependencies": {"vite": "8", "api": "*"}}"#,
+    ),
+    ("apps/web/index.html", ""),
+    (
+        "apps/api/package.json",
+        r#"{"name": "api", "scripts": {"build": "tsc", "start": "node dist"}, "dependencies": {"store": "*"}}"#,
+    ),
+    (
+        "apps/api/main.ts",
+        "sign(process.env.JWT_SECRET, process.env.REGION)",
+    ),
+    (
+        "apps/worker/package.json",
+        r#"{"name": "worker", "scripts": {"start": "node main.js"}, "dependencies": {"ms": "*"}}"#,
+    ),
+    (
+        "apps/old/package.json",
+        r#"{"name": "old", "scripts": {"start": "node old.js"}}"#,
+    ),
+    (
+        "packages/store/package.json",
+        r#"{"name": "store", "main": "index.js", "scripts": {"build": "tsc"}, "dependencies": {"pg": "8", "node-pg-migrate": "8"}}"#,
+    ),
+    (
+        "packages/store/index.js",
+        "new Pool({connectionString: process.env.DATABASE_URL})",
+    ),
+    ("packages/store/migrations/1.js", ""),
+    (
+        "packages/unused/package.json",
+        r#"{"name": "unused", "main": "index.js", "scripts": {"build": "tsc"}}"#,
+    ),
+    ("packages/unused/index.js", ""),
+];
+
+/// D2
+#[test]
+fn applications_become_types_and_libraries_do_not() {
+    check(
+        WORKSPACE,
+        &[
+            "the files in `apps/web/dist` are served",
+            "apps/api/package.json: `api` runs `npm start`",
+            "directory: \"apps/api\"",
+            "name: worker   # apps/worker/package.json\n    standalone: true",
+            "!name: store",
+            "!name: old",
+            "!packages/unused",
+            "packages/store/package.json: `db` is a PostgreSQL",
+            "(cd ./packages/store; PATH=$PWD/node_modules/.bin:$PATH; npx node-pg-migrate up",
+            "generate JWT_SECRET",
+            "REGION: \"north\"",
+        ],
+    );
+}
+
+#[test]
+fn members_are_built_after_those_that_they_use() {
+    let plan = plan_for(WORKSPACE, &project::Existing::default());
+
+    let builds = ["packages/store", "apps/api", "apps/web"].map(|member| {
+        plan.find(&format!("{member}/package.json: `npm run build`"))
+            .unwrap()
+    });
+
+    assert!(builds.is_sorted(), "{plan}");
+    assert_has(&plan, &["!\npackage.json: `npm run build`"]);
+}
+
+#[test]
+fn only_a_member_that_uses_others_needs_its_workspace() {
+    let read = |path: &str| {
+        WORKSPACE
+            .iter()
+            .find(|(file, _)| *file == path)
+            .map(|(_, text)| (*text).to_owned())
+    };
+
+    let paths = WORKSPACE
+        .iter()
+        .map(|(path, _)| (*path).to_owned())
+        .collect();
+
+    let needs = ["apps/api", "apps/worker", "apps/old"]
+        .map(|member| needs_workspace(&paths, &read, member));
+
+    assert_eq!(needs, [true, false, false]);
+}
+
+#[test]
+fn top_that_starts_one_member_is_the_application() {
+    let top = (
+        "package.json",
+        r#"{"workspaces": ["apps/*"], "scripts": {"start": "npm start -w api"}}"#,
+    );
+
+    check(
+        &[WORKSPACE, &[top]].concat(),
+        &["\npackage.json: `web` runs `npm start`", "!name: api"],
+    );
+}
+
+#[test]
+fn members_keep_their_own_values_of_a_variable() {
+    let package = r#"{"scripts": {"start": "node main.js"}}"#;
+    let mut files = vec![("package.json", r#"{"workspaces": ["*"]}"#)];
+    files.extend([
+        ("api/package.json", package),
+        ("api/main.js", "process.env.TITLE"),
+        ("api/.env.example", "TITLE=first"),
+    ]);
+    files.extend([
+        ("web/package.json", package),
+        ("web/main.js", "process.env.TITLE"),
+        ("web/.env.example", "TITLE=second"),
+    ]);
+
+    check(
+        &files,
+        &["\n    TITLE: \"first\"", "\n      TITLE: \"second\""],
+    );
+}
