@@ -7,6 +7,7 @@ mod first_start;
 mod image;
 mod job;
 mod needs;
+mod new_databases;
 mod output;
 mod package;
 mod plan;
@@ -17,6 +18,7 @@ mod settings;
 mod source;
 mod start;
 mod versions;
+mod visit;
 
 use std::path::PathBuf;
 
@@ -79,7 +81,7 @@ pub(crate) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     let mut arguments = arguments.clone();
     arguments.name = arguments.name.or_else(|| arguments.alias.clone());
     if let Some(reference) = image::from_arguments(&arguments)? {
-        return image::run(reference, &arguments, global).await;
+        return Box::pin(image::run(reference, &arguments, global)).await;
     }
     if arguments.rebuild || arguments.pull || arguments.update_tools {
         return rebuild::run(&arguments, global).await;
@@ -125,7 +127,7 @@ impl Deployment {
         {
             return Ok(unchanged);
         }
-        match self.deploy_planned(connection, manifest).await {
+        match Box::pin(self.deploy_planned(connection, manifest)).await {
             // The folder has not changed, or the same commit was deployed while this one waited for its turn.
             Err(error) if error.code == code::UNCHANGED => self
                 .find_unchanged(connection, &application)
@@ -148,28 +150,53 @@ impl Deployment {
             &plan.action,
         )
         .await?;
+        let mut deployed = self.start_and_follow(connection, &plan, &package).await;
+        // Release commands have created databases. They do that again where the files persist.
+        if let Err(error) = &deployed
+            && let Some(failure) = &error.failure
+            && !failure.fields.new_databases.is_empty()
+            && plan.database_watch().is_some()
+        {
+            new_databases::keep_paths(
+                connection,
+                plan.application(),
+                failure.fields.new_databases.clone(),
+            )
+            .await?;
+            deployed = self.start_and_follow(connection, &plan, &package).await;
+        }
+        Ok(DeployOutput {
+            notices: plan.manifest.checked.notices.clone(),
+            package_notices: package.notices.clone(),
+            ..deployed?
+        })
+    }
+
+    async fn start_and_follow(
+        &self,
+        connection: &Connection,
+        plan: &Plan,
+        package: &Package,
+    ) -> CommandResult<DeployOutput> {
         let start = Start {
             connection,
             deployment: self,
-            plan: &plan,
-            package: &package,
+            plan,
+            package,
         };
         let started = start
-            .confirm_and_send(plan.request(connection, self, &package))
+            .confirm_and_send(plan.request(connection, self, package))
             .await?;
         let started = StartedDeployment {
             application: plan.application(),
             started: &started,
             before: plan.before.as_ref(),
             is_recognized: plan.manifest.is_recognized(),
+            database_watch: plan.database_watch(),
         };
-        Ok(DeployOutput {
-            notices: plan.manifest.checked.notices.clone(),
-            package_notices: package.notices.clone(),
-            ..started
-                .follow(connection, &self.arguments, &plan.action)
-                .await?
-        })
+        started
+            .follow(connection, &self.arguments, &plan.action)
+            .await
     }
 
     /// The result if the current version already is the commit to deploy.

@@ -59,7 +59,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
     })
 }
 
-async fn change(
+/// Changes the kept paths, and waits for the release that carries their files over.
+pub(crate) async fn change(
     connection: &Connection,
     name: &ApplicationName,
     view: &ApplicationView,

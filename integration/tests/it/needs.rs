@@ -1,5 +1,7 @@
 //! A new application gets what it needs, or the one step that is missing.
 
+mod observed;
+
 use std::fs;
 
 use anyhow::{Context as _, Result};
@@ -25,7 +27,7 @@ pub(crate) fn write(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Res
 }
 
 #[track_caller]
-fn assert_has(output: &str, parts: &[&str]) {
+pub(crate) fn assert_has(output: &str, parts: &[&str]) {
     for part in parts {
         assert!(output.contains(part), "{part} is missing in {output}");
     }

@@ -1,9 +1,6 @@
 //! Uses what the first start of an application shows: gives it the port that it insists on, and names the remedy for
 //! the usual failures.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
-
 use common::api::applications::RESTART;
 use common::api::definitions::{SET, SetRequest};
 use common::api::{ApplicationView, JobView};
@@ -11,8 +8,6 @@ use common::id::ApplicationName;
 use common::job::JobFailure;
 use pacemaker_client::LogPosition;
 use project::Failed;
-use reqwest::redirect::Policy;
-use reqwest::{Client, StatusCode, Url};
 
 use super::needs;
 use crate::connection::Connection;
@@ -24,12 +19,6 @@ use crate::terminal::suggestion::typed_application;
 
 /// The port of a program that reads PORT, but listens only on the loopback interface.
 const ANY_PORT: u16 = 8080;
-/// The longest wait for a page. A slower one is not necessarily broken.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The most redirects from the front page, which often leads to a login.
-const REDIRECTS_MAX: usize = 3;
-/// The part of a page that is read. Debug pages name the error at the top.
-const PAGE_MAX_BYTES: usize = 256 * 1024;
 /// The lines of an instance's log that are searched; enough for a few tracebacks.
 const LOG_LINES: u32 = 200;
 
@@ -83,7 +72,7 @@ fn own_port(failure: &JobFailure) -> Option<u16> {
     let fields = if failure.fields.is_empty() {
         older_clusters::failure_fields(&failure.message)
     } else {
-        failure.fields
+        failure.fields.clone()
     };
     let port = fields
         .other_port
@@ -103,6 +92,12 @@ pub(super) async fn explain(
     } else {
         None
     };
+    // An application that has run would no longer see its volumes.
+    if view.as_ref().is_some_and(|view| view.current.is_none())
+        && project::lacks_base_image(&output)
+    {
+        return error.next("the Dockerfile's base image could not be fetched: deploy again when its registry responds. For a project without a manifest, `pm deploy --translate` needs no image");
+    }
     let Some(advice) = view.and_then(|view| diagnose(&view, &output)) else {
         return error;
     };
@@ -113,43 +108,7 @@ pub(super) async fn explain(
     error.next(format!("{advice}; then deploy again{rest}"))
 }
 
-/// Warns if the application listens, but fails its first request or is in debug mode.
-pub(super) async fn check_front_page(
-    connection: &Connection,
-    name: &ApplicationName,
-    urls: &[String],
-) {
-    let Some(url) = urls.first().filter(|_| !connection.output.is_json()) else {
-        return;
-    };
-    let (Some((status, page)), Ok(view)) = (fetch(url).await, connection.application(name).await)
-    else {
-        return;
-    };
-    // Django refuses unknown hostnames with 400, and Rails with 403.
-    if status.is_server_error()
-        || [StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&status)
-    {
-        let advice = diagnose(&view, &format!("{page}\n{}", logs(connection, &view).await));
-        let usual = || {
-            (status != StatusCode::FORBIDDEN)
-                .then(|| format!("`pm logs {}` should say why", typed_application(&view)))
-        };
-        if let Some(advice) = advice.or_else(usual) {
-            connection.warn(format!("{url} responds with {status}: {advice}"));
-        }
-    }
-    let missing = fetch(&format!("{url}no-such-page"))
-        .await
-        .unwrap_or_default()
-        .1;
-    if project::is_debug_page(&page) || project::is_debug_page(&missing) {
-        connection.warn(format!("{url} is in debug mode, which shows its code and settings to every visitor: turn that off in its settings"
-        ));
-    }
-}
-
-fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
+pub(super) fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
     let services: Vec<String> = needs::services(view).map(|(plugin, _)| plugin).collect();
     project::diagnose(&Failed {
         application: &typed_application(view),
@@ -159,7 +118,7 @@ fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
 }
 
 /// The last output of the first instance of each type; empty if it cannot be read.
-async fn logs(connection: &Connection, view: &ApplicationView) -> String {
+pub(super) async fn logs(connection: &Connection, view: &ApplicationView) -> String {
     let types = view
         .versions
         .iter()
@@ -176,34 +135,4 @@ async fn logs(connection: &Connection, view: &ApplicationView) -> String {
         }
     }
     text
-}
-
-/// The status and the beginning of a page; none if this machine cannot reach it.
-async fn fetch(url: &str) -> Option<(StatusCode, String)> {
-    let url = Url::parse(url).ok()?;
-    let origin = url.origin();
-    let redirects = Policy::custom(move |attempt| {
-        if attempt.url().origin() == origin && attempt.previous().len() <= REDIRECTS_MAX {
-            attempt.follow()
-        } else {
-            attempt.stop()
-        }
-    });
-    let mut client = Client::builder().timeout(TIMEOUT).redirect(redirects);
-    if let Some(host) = url.host_str().filter(|host| host.ends_with(".localhost")) {
-        client = client
-            .no_proxy()
-            .resolve(host, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    }
-    let mut response = client.build().ok()?.get(url).send().await.ok()?;
-    let mut page = Vec::new();
-    while page.len() < PAGE_MAX_BYTES
-        && let Ok(Some(chunk)) = response.chunk().await
-    {
-        page.extend(chunk);
-    }
-    Some((
-        response.status(),
-        String::from_utf8_lossy(&page).into_owned(),
-    ))
 }

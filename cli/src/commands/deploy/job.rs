@@ -1,5 +1,7 @@
 //! Follows a deployment that has started, and checks its result.
 
+use std::time::Duration;
+
 use common::api::{ApplicationView, JobStarted};
 use common::application::{image, keep};
 use common::id::ApplicationName;
@@ -7,7 +9,7 @@ use common::plan::PlanItem;
 use common::suggestions::{SERVICES_KEY, SETTINGS_KEY};
 use common::workspace::HOSTNAMES_KEY;
 
-use super::{DeployArguments, DeployOutput, first_start, requests};
+use super::{DeployArguments, DeployOutput, first_start, new_databases, requests, visit};
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::CommandResult;
@@ -31,6 +33,8 @@ pub(super) struct StartedDeployment<'a> {
     pub(super) before: Option<&'a ApplicationView>,
     /// True if its manifest was concluded from the project.
     pub(super) is_recognized: bool,
+    /// The time to wait for the SQLite databases of its first start; none if they are not kept automatically.
+    pub(super) database_watch: Option<Duration>,
 }
 
 impl StartedDeployment<'_> {
@@ -46,6 +50,7 @@ impl StartedDeployment<'_> {
             started,
             before,
             is_recognized,
+            ..
         } = self;
         for notice in started
             .notices
@@ -89,18 +94,41 @@ impl StartedDeployment<'_> {
             connection
                 .warn("nothing was backed up: the application has no database or files of its own");
         }
-        if is_first && is_recognized {
-            first_start::check_front_page(connection, application, &view.urls).await;
-        }
+        let mut warnings = Vec::new();
         if !arguments.no_promote {
+            warnings = self.examine(connection, &view.urls).await;
             requests::report_requests(connection, &view.job, before).await;
         }
         Ok(DeployOutput {
             job: Some(view.job.id),
+            warnings,
             urls: view.urls,
             story: view.story,
             next_steps: view.next_steps,
             ..DeployOutput::new(application, view.job.version_number)
         })
+    }
+
+    /// Visits a project that was deployed by its plan, and keeps its first databases. Prints and returns the warnings.
+    async fn examine(self, connection: &Connection, urls: &[String]) -> Vec<String> {
+        if !self.is_recognized {
+            return Vec::new();
+        }
+        let mut warnings = visit::check(connection, self.application, urls).await;
+        if self.before.is_none_or(|before| before.current.is_none()) {
+            warnings.extend(visit::check_debug_mode(urls).await);
+            warnings.dedup();
+            if let Some(timeout) = self.database_watch
+                && let Err(error) =
+                    new_databases::keep_created(connection, self.application, timeout).await
+            {
+                warnings.push(format!(
+                    "could not keep its SQLite database, which the next deployment replaces: {}",
+                    error.reason
+                ));
+            }
+        }
+        warnings.iter().for_each(|warning| connection.warn(warning));
+        warnings
     }
 }

@@ -21,6 +21,9 @@ pub(crate) struct DeployOutput {
     pub(crate) notices: Vec<Notice>,
     /// Warnings about files that were left out of the package, or included by mistake.
     pub(crate) package_notices: Vec<String>,
+    /// What a visitor of the first page does not get.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
     /// The commit that was already current; `None` if something was deployed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unchanged: Option<Revision>,
@@ -43,6 +46,7 @@ impl DeployOutput {
             urls: Vec::new(),
             notices: Vec::new(),
             package_notices: Vec::new(),
+            warnings: Vec::new(),
             unchanged: None,
             story: JobStory::default(),
             next_steps: Vec::new(),

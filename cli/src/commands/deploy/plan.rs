@@ -1,6 +1,8 @@
 //! The plan of a deployment: the manifest for this cluster, what was concluded on the way, and the settings that go with
 //! it. Making it changes nothing.
 
+use std::time::Duration;
+
 use common::api::applications::{ProjectFacts, SuggestedService};
 use common::api::cluster::PROTOCOL;
 use common::api::settings::SettingChange;
@@ -9,8 +11,10 @@ use common::id::ApplicationName;
 use common::origin::Origin;
 use common::plan::PlanItem;
 use common::protocol::Feature;
+use common::suggestions::{CURRENT_PLAN, PLAN};
 use project::without_suggestions;
 
+use super::new_databases;
 use super::package::Package;
 use super::recognition::{ClusterSupport, fit_runtimes};
 use super::{Deployment, Skip, needs, settings};
@@ -90,6 +94,23 @@ impl Plan {
 
     pub(super) const fn application(&self) -> &ApplicationName {
         &self.manifest.checked.spec.application
+    }
+
+    /// The time to wait for the SQLite databases of a first start; none unless they are kept automatically.
+    pub(super) fn database_watch(&self) -> Option<Duration> {
+        let mut types = self.manifest.checked.spec.instance_types.iter();
+        let is_current =
+            types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN));
+        let is_first = self
+            .before
+            .as_ref()
+            .is_none_or(|before| before.current.is_none());
+        let timeout = if self.manifest.needs.may_create_database {
+            new_databases::WATCH
+        } else {
+            Duration::ZERO
+        };
+        (is_current && is_first && self.manifest.is_recognized()).then_some(timeout)
     }
 
     /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.

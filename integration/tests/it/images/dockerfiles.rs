@@ -1,9 +1,10 @@
-//! Dockerfiles with syntax that is newer than the node's `buildah`.
+//! Dockerfiles that are built although they could be translated, or whose syntax is newer than the node's `buildah`.
 
 use anyhow::Result;
 use integration::eventually;
 
 use super::{cluster, deploy, page, pm, run_inside};
+use crate::needs::assert_has;
 
 const DOCKERFILE: &str = r#"FROM busybox:1
 ARG WHO=world
@@ -79,4 +80,49 @@ async fn only_an_init_that_handles_the_stop_signal_gets_it() -> Result<()> {
         log.contains("stopped in order").then_some(())
     })
     .await
+}
+
+/// D5, D8
+#[tokio::test]
+async fn dockerfile_of_a_language_is_built_and_its_new_database_is_kept() -> Result<()> {
+    let (dev, registry) = cluster().await?;
+    let dockerfile = "FROM node:20-alpine\nRUN mkdir -p /var/lib/notes\nWORKDIR /app\nCOPY . .\nEXPOSE 80\nCMD sh start.sh\n";
+    let start = r"trap exit TERM
+for file in /var/lib/notes/index.html /app/next-to-code; do [ -e $file ] || printf 'SQLite format 3\0' > $file; done
+httpd -f -p 80 -h /var/lib/notes & wait";
+    let files = [
+        ("Dockerfile", dockerfile),
+        ("start.sh", start),
+        ("package.json", "{}"),
+        ("index.js", "// sqlite"),
+    ];
+
+    let refused = deploy(&dev, "notes", &files).await?.failure()?;
+    assert_has(&refused.stderr, &["`pm deploy --translate` needs no image"]);
+    let directory = dev.directory().join("notes");
+    let translated = dev
+        .pm(&[
+            "deploy",
+            "--translate",
+            "--dry-run",
+            &directory.to_string_lossy(),
+        ])
+        .await?
+        .success()?;
+    assert_has(&translated.stderr, &["`web` runs `sh start.sh`"]);
+
+    registry
+        .push(
+            "library/node:20-alpine",
+            "FROM library/busybox:1\nENV A=1\n",
+        )
+        .await?;
+    let output = deploy(&dev, "notes", &files).await?.success()?;
+
+    assert_has(&output.stderr, &["keeping `/var/lib/notes`, where"]);
+    run_inside(&dev, "notes", "echo note > /var/lib/notes/index.html").await?;
+    deploy(&dev, "notes", &files).await?.success()?;
+    assert_eq!(page(&dev, "notes").await?, "note\n");
+    dev.mark_passed();
+    Ok(())
 }

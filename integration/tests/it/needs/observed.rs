@@ -1,0 +1,255 @@
+//! What only the build, the first start or a visit can show is decided then.
+
+use anyhow::Result;
+use integration::{DevProcess, PmOutput};
+use testing::{need, require};
+
+use super::{PACKAGE, assert_has, write};
+use crate::support::{body, pm_line};
+
+/// Stores a note for each request to `/add`. No pattern can find its file.
+const NOTES: &str = "import http.server, os, sqlite3
+path = os.path.join(*os.environ.get('PLACE', 'tmp notes').split())
+os.makedirs('tmp', exist_ok=True)
+for name in [path, 'tmp/page-cache']:
+    sqlite3.connect(name).execute('create table if not exists notes (id)')
+class Notes(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        with sqlite3.connect(path) as database:
+            if self.path == '/add':
+                database.execute('insert into notes values (1)')
+            count, = database.execute('select count(*) from notes').fetchone()
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b'%d' % count)
+if 'PORT' in os.environ:
+    http.server.HTTPServer(('', int(os.environ['PORT'])), Notes).serve_forever()
+";
+const BUILD: (&str, &str) = ("package.json", r#"{"scripts": {"build": "sh make.sh"}}"#);
+const VITE: [(&str, &str); 3] = [
+    (
+        "package.json",
+        r#"{"scripts": {"build": "sh make.sh"}, "devDependencies": {"vite": "file:vite"}}"#,
+    ),
+    (
+        "vite/package.json",
+        r#"{"name": "vite", "version": "8.0.0"}"#,
+    ),
+    ("index.html", ""),
+];
+
+async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<PmOutput> {
+    dev.pm(&["deploy", &write(dev, name, files)?]).await
+}
+
+/// D5
+#[tokio::test]
+async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = DevProcess::start().await?;
+    pm_line(&dev, "env set released PLACE=tmp/notes.data").await?;
+    for (name, procfile, path) in [
+        ("started", "web: python3 notes.py", "tmp"),
+        (
+            "released",
+            "release: python3 notes.py\nweb: python3 notes.py",
+            "tmp/notes.data",
+        ),
+    ] {
+        let files = [
+            ("Procfile", procfile),
+            ("notes.py", NOTES),
+            (".python-version", "3"),
+        ];
+
+        let output = deploy(&dev, name, &files).await?.success()?.stderr;
+
+        assert_has(
+            &output,
+            &[
+                &format!("keeping `{path}`, where"),
+                "all instances run on one machine",
+            ],
+        );
+        dev.get(&DevProcess::host(name), "/add").await?;
+        deploy(&dev, name, &files).await?.success()?;
+        assert_eq!(body(&dev, name).await?, "1");
+    }
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn sqlite_of_the_build_is_not_kept() -> Result<()> {
+    require(&[need::ROOT, need::NPM]);
+    let dev = DevProcess::start().await?;
+    let server = "require('fs').appendFileSync('words', 'more')
+require('http').createServer((_, response) => response.end()).listen(process.env.PORT)";
+    let files = [
+        BUILD,
+        ("make.sh", r"printf 'SQLite format 3\0' > words"),
+        ("server.js", server),
+    ];
+
+    deploy(&dev, "shop", &files).await?.success()?;
+
+    assert_has(
+        &pm_line(&dev, "keep shop").await?.stdout,
+        &["keeps no paths"],
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D1
+#[tokio::test]
+async fn result_of_the_build_decides_what_runs() -> Result<()> {
+    require(&[need::NPM]);
+    let dev = DevProcess::start().await?;
+    let server = "mkdir -p dist/client dist/server; echo script > dist/client/page.js
+echo 'export default { fetch: request => new Response(new URL(request.url).pathname) }' > dist/server/server.mjs\n";
+    let site = format!("{server}echo page > dist/client/index.html");
+    let text =
+        async |name: &str, path| anyhow::Ok(dev.get(&DevProcess::host(name), path).await?.text());
+
+    deploy(&dev, "server", &[BUILD, ("make.sh", server)])
+        .await?
+        .success()?;
+    deploy(&dev, "site", &[&VITE[..], &[("make.sh", &site)]].concat())
+        .await?
+        .success()?;
+    let refused = deploy(
+        &dev,
+        "neither",
+        &[&VITE[..], &[("make.sh", server)]].concat(),
+    )
+    .await?
+    .failure()?;
+
+    assert_eq!(text("server", "/page.js").await?, "script\n");
+    assert_eq!(
+        text("server", "/server/server.mjs").await?,
+        "/server/server.mjs"
+    );
+    assert_eq!(text("site", "/").await?, "page\n");
+    assert_eq!(text("site", "/server/server.mjs").await?, "not found");
+    assert_has(
+        &refused.stderr,
+        &["next: the build has made the server dist/server/server.mjs: name its command"],
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn visit_names_missing_files_and_redirects_that_lead_nowhere() -> Result<()> {
+    require(&[need::NPM]);
+    let dev = DevProcess::start().await?;
+    let server = "require('http').createServer((request, response) => {
+  if (request.url == '/') response.writeHead(302, {location: TARGET}).end()
+  else if (request.url == '/in/') response.end('<link rel=stylesheet href=gone.css><script src=/here.js></script>')
+  else response.writeHead(request.url == '/here.js' ? 200 : 404).end()
+}).listen(process.env.PORT)";
+    for (target, warning) in [
+        (
+            "'/in/'",
+            "/in/ lacks style sheets or scripts: /in/gone.css (404)\n",
+        ),
+        (
+            "'http://localhost:3000/in/'",
+            "redirects to http://localhost:3000, which is the visitor's own machine",
+        ),
+        (
+            "`https://${request.headers.host}/`",
+            "this hostname has no HTTPS here",
+        ),
+    ] {
+        let server = server.replace("TARGET", target);
+
+        let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &server)])
+            .await?
+            .success()?;
+
+        assert_has(&output.stderr, &[warning]);
+    }
+    let api = server.replace("TARGET", "'/nothing'");
+    let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &api)])
+        .await?
+        .success()?
+        .stderr;
+    assert!(!output.contains("warning"), "{output}");
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D2
+#[tokio::test]
+async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
+    require(&[need::NPM]);
+    let dev = DevProcess::start().await?;
+    let files = [
+        (
+            "package.json",
+            r#"{"workspaces": ["apps/*", "packages/*"]}"#,
+        ),
+        (
+            "packages/words/package.json",
+            r#"{"name": "words", "version": "1.0.0", "scripts": {"build": "echo 'exports.word = `built`' | tr '`' '\"' > index.js"}}"#,
+        ),
+        (
+            "apps/api/package.json",
+            r#"{"name": "api", "scripts": {"start": "node main.js"}, "dependencies": {"words": "*"}}"#,
+        ),
+        (
+            "apps/api/main.js",
+            "require('http').createServer((_, response) => response.end(require('words').word)).listen(process.env.PORT)",
+        ),
+        (
+            "apps/worker/package.json",
+            r#"{"name": "worker", "scripts": {"start": "node -e 'setInterval(() => {}, 1000)'"}}"#,
+        ),
+    ];
+    let project = write(&dev, "shop", &files)?;
+
+    dev.pm(&["deploy", &project]).await?.success()?;
+    let alone = dev
+        .pm(&["deploy", &format!("{project}/apps/api")])
+        .await?
+        .success()?;
+
+    let host = DevProcess::host("shop").replacen("web", "api", 1);
+    assert_eq!(dev.get(&host, "/").await?.text(), "built");
+    assert_eq!(dev.instances("shop").await?.len(), 2);
+    assert_has(&alone.stderr, &["the whole workspace is uploaded"]);
+    assert_eq!(body(&dev, "api").await?, "built");
+    assert_eq!(dev.instances("api").await?.len(), 1);
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D3
+#[tokio::test]
+async fn application_keeps_its_build_until_it_asks_for_the_current_plan() -> Result<()> {
+    require(&[need::NPM, need::VENV]);
+    let dev = DevProcess::start().await?;
+    let files = [
+        BUILD,
+        ("make.sh", "echo built > index.html"),
+        ("index.html", "source"),
+        (".python-version", "3"),
+        ("Procfile", "web: python3 -m http.server $PORT"),
+    ];
+    pm_line(&dev, "env set shop PAASMAKER_PLAN=on").await?;
+    deploy(&dev, "shop", &files).await?.success()?;
+    // Only its manifest has the value now, as after a deployment by an older `pm`.
+    pm_line(&dev, "env unset shop PAASMAKER_PLAN").await?;
+
+    deploy(&dev, "shop", &files).await?.success()?;
+    assert_eq!(body(&dev, "shop").await?, "source");
+
+    pm_line(&dev, "env set shop PAASMAKER_PLAN=2").await?;
+    deploy(&dev, "shop", &files).await?.success()?;
+    assert_eq!(body(&dev, "shop").await?, "built\n");
+    dev.mark_passed();
+    Ok(())
+}
