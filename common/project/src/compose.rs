@@ -81,11 +81,7 @@ fn services_of(root: &Node) -> &[Entry] {
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let (file, root) = match load(source) {
         Some((file, Ok(root))) => (file, root),
-        Some((_, Err(reason))) => {
-            draft.warn(format!("{reason}, so the file is left out"));
-            draft.pending_workers = Some((Vec::new(), reason));
-            return;
-        }
+        Some((_, Err(reason))) => return draft.leave_out(reason),
         None => return,
     };
     let services = services_of(&root);

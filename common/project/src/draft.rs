@@ -269,6 +269,12 @@ impl Draft {
         }
     }
 
+    /// Warns that a file cannot be read. That is also the error if no other file says what to run.
+    pub(super) fn leave_out(&mut self, reason: String) {
+        self.warn(format!("{reason}, so the file is left out"));
+        self.pending_workers.get_or_insert((Vec::new(), reason));
+    }
+
     /// Ends the recognition with an error. The first one counts.
     pub(super) fn refuse(&mut self, reason: String) {
         self.refusal.get_or_insert(reason);

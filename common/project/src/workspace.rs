@@ -35,6 +35,9 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         || source.has_current_plan()
             && draft.has_no_processes()
             && !is_application_itself(source, &package);
+    if is_open && let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {
+        draft.leave_out(format!("{PNPM}:{}: {}", fault.line, fault.message));
+    }
     let Some(workspace) = is_open.then(|| Workspace::find(source)).flatten() else {
         return false;
     };

@@ -20,9 +20,9 @@ const IGNORED_KEYS: [&str; 8] = [
 ];
 
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let Ok(root @ Value::Object(_)) = serde_json::from_str(&source.text(FILE).unwrap_or_default())
-    else {
-        return draft.notice(format!("{FILE} is not a JSON object, and is left out"));
+    let root: Value = match serde_json::from_str(&source.text(FILE).unwrap_or_default()) {
+        Ok(root) => root,
+        Err(error) => return draft.leave_out(format!("{FILE} is not valid JSON: {error}")),
     };
     let image = image_of(draft);
     let text_at = |pointer: &str| root.pointer(pointer).and_then(Value::as_str);

@@ -46,12 +46,7 @@ struct Blueprint<'a> {
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let root = match parse_foreign(&source.text(FILE).unwrap_or_default()) {
         Ok((root, _)) => root,
-        Err(fault) => {
-            return draft.notice(format!(
-                "{FILE}:{}: {}, so the file is left out",
-                fault.line, fault.message
-            ));
-        }
+        Err(fault) => return draft.leave_out(format!("{FILE}:{}: {}", fault.line, fault.message)),
     };
     let blueprint = Blueprint {
         source,
@@ -75,7 +70,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     services.sort_by_key(|service| text(service, "type") != Some("web"));
     let mut is_first = true;
     for service in services {
-        let name = text(service, "name").unwrap_or(WEB);
+        let name = text(service, "name").unwrap_or("worker");
         let is_here =
             text(service, "rootDir").is_none_or(|directory| [".", "./", ""].contains(&directory));
         if is_here && (is_first || service.get("image").is_none()) {

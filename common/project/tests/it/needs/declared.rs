@@ -192,15 +192,19 @@ fn railway_gives_commands_and_names_what_is_left_out() {
 }
 
 #[test]
-fn broken_files_of_platforms_are_left_out_with_their_cause() {
+fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
     for (file, cause) in [
         ("render.yaml", "render.yaml:1"),
-        ("railway.json", "not a JSON object"),
+        ("railway.json", "railway.json is not valid JSON"),
+        ("pnpm-workspace.yaml", "pnpm-workspace.yaml:1"),
     ] {
-        check(
-            &[(file, "a: ["), PACKAGE, ("main.js", "")],
-            &[cause, "`web` runs `node main.js`"],
-        );
+        let files = [(file, "a: ["), PACKAGE, ("main.js", "")];
+
+        let refusal =
+            detect_with(&files[..2], &[], Approach::Best, Some(&Existing::default())).unwrap_err();
+
+        assert_has(&refusal.to_string(), &[cause]);
+        check(&files, &[cause, "`web` runs `node main.js`"]);
     }
 }
 
