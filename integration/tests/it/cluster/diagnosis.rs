@@ -1,7 +1,7 @@
 //! Faults that look like others, or like none: a slow application, a bad cable, slow disks, a clock that is days off.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{NamespaceCluster, TestApp, eventually};
+use integration::{HttpResponse, NamespaceCluster, TestApp, eventually};
 
 use super::{THREE, placements, servers};
 
@@ -27,6 +27,7 @@ async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
     let before = placements(&cluster).await?;
     let home = cluster.machine_of(cluster.instances("web").await?[0].node)?;
 
+    let started = std::time::Instant::now();
     let explained = async {
         cluster
             .reports(
@@ -41,9 +42,9 @@ async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
                 "{output}"
             );
         }
-        anyhow::Ok(())
+        anyhow::Ok(started.elapsed())
     };
-    let (responses, ()) = tokio::try_join!(
+    let (responses, known_after) = tokio::try_join!(
         cluster.overload(5 - home, "web", OVERLOAD_SECONDS),
         explained
     )?;
@@ -57,10 +58,17 @@ async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
         refused.len(),
         responses.len()
     );
-    ensure!(!refused.is_empty(), "the application was not overloaded");
-    for response in refused {
+    let is_diagnosed = |response: &HttpResponse| response.text().contains("too slow for its load");
+    ensure!(
+        refused.into_iter().any(is_diagnosed),
+        "no refusal has the diagnosis"
+    );
+    // Until the node's report has arrived, a router cannot tell a full queue from a dead machine. There are four
+    // requests each second.
+    let early = usize::try_from(known_after.as_millis().div_ceil(250))?;
+    for response in responses.iter().skip(early) {
         ensure!(
-            response.text().contains("too slow for its load"),
+            response.status == 200 || is_diagnosed(response),
             "{response:?}"
         );
     }
