@@ -165,9 +165,10 @@ impl Rewriter<'_> {
             let reason = format!("the here-document has no closing line `{}`", open.delimiter);
             return Err(refusal(reason));
         }
+        let mut resolved = None;
         match name {
             _ if !instruction.prefix.is_empty() => {}
-            "FROM" => self.begin_stage(arguments),
+            "FROM" => resolved = self.begin_stage(arguments),
             "ARG" | "ENV" => {
                 if has_pattern(&template(arguments, QUOTES)) {
                     self.stage.has_pattern = true;
@@ -186,13 +187,17 @@ impl Rewriter<'_> {
             _ => {}
         }
         let flags = self.kept_flags(instruction);
+        let arguments = resolved.as_deref().unwrap_or(arguments);
         let lines = match name {
             _ if instruction.documents.is_empty() => vec![format!("{name}{flags} {arguments}")],
             "RUN" => vec![format!("RUN{flags} {}", self.run(instruction))],
             _ => self.copy(instruction, &flags),
         };
         self.output.text.push_str(&instruction.comments);
-        if instruction.documents.is_empty() && words(&flags).eq(&instruction.flags) {
+        if resolved.is_none()
+            && instruction.documents.is_empty()
+            && words(&flags).eq(&instruction.flags)
+        {
             self.output.text.push_str(&instruction.original);
         } else {
             let lines = lines
@@ -254,11 +259,16 @@ impl Rewriter<'_> {
         options.collect::<Vec<_>>().join(",")
     }
 
-    fn begin_stage(&mut self, arguments: &str) {
+    /// Returns new arguments if a variable names an earlier stage, which old versions of buildah would skip as unused.
+    fn begin_stage(&mut self, arguments: &str) -> Option<String> {
         self.earlier.push(std::mem::take(&mut self.stage));
         let mut words = words(arguments);
-        let base = self.with_global_arguments(words.next().unwrap_or_default());
+        let written = words.next().unwrap_or_default();
+        let (base, mut resolved) = (self.with_global_arguments(written), None);
         if let Some(&index) = self.indexes.get(&base.to_lowercase()) {
+            resolved = written
+                .contains('$')
+                .then(|| arguments.replacen(written, &base, 1));
             let parent = &self.earlier[index];
             self.stage = Stage {
                 variables: parent.variables.clone(),
@@ -286,6 +296,7 @@ impl Rewriter<'_> {
             .into_iter()
             .chain([(index - 1).to_string()]);
         self.indexes.extend(names.map(|name| (name, index)));
+        resolved
     }
 
     fn with_global_arguments(&mut self, word: &str) -> String {

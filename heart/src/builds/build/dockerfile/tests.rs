@@ -181,6 +181,15 @@ fn a_flag_is_accepted_with_a_newer_buildah_or_in_an_unused_stage() {
 }
 
 #[test]
+fn stage_that_a_variable_chooses_is_named() {
+    let file = "ARG KIND=small\nFROM a:$KIND AS base-small\nFROM base-${KIND} AS last\n";
+
+    let rewritten = rewrite(file, &inputs()).unwrap().text;
+
+    assert_eq!(rewritten, file.replace("${KIND}", "small"));
+}
+
+#[test]
 fn a_linked_dockerfile_is_read_only_inside_the_source() {
     let root = tempfile::tempdir().unwrap();
     let source = root.path().join("source");
