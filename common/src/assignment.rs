@@ -474,6 +474,9 @@ pub struct Usage {
     /// The paths that would keep the SQLite databases that it has created at its start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_databases: Vec<String>,
+    /// The kept paths that are still empty, each with a path of the same name that it has created at its start instead.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub misplaced: BTreeMap<String, String>,
 }
 
 /// How a node isolates applications.

@@ -35,7 +35,7 @@ use common::assignment::ServiceCredentials;
 use common::id::{ApplicationId, ApplicationName, PluginName, ServiceName};
 use common::manifest::service::runs_in_image;
 use common::secret::{Hidden, Secret};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::services::Offer;
@@ -150,6 +150,11 @@ trait Provider: Sync {
     /// The size of a service in bytes, if its server reports it.
     async fn size(&self, _: ServiceRequest) -> io::Result<Option<u64>> {
         Ok(None)
+    }
+
+    /// True if the server shows that no client has connected to a database.
+    async fn is_unused(&self, _: ServiceRequest) -> io::Result<bool> {
+        Ok(false)
     }
 
     /// The sessions of a database.
@@ -272,17 +277,18 @@ pub(crate) async fn sizes(
     let known = context.read(|state| state.applications().get(&application).cloned());
     let services = known.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
-        let request = known.as_ref();
-        let request = request.map(|application| request_for(application, service, context));
         let measure = async {
-            let request = request?.ok()?;
-            let measured = provider(&request).ok()?.size(request);
-            let measured = tokio::time::timeout(CONNECT_LIMIT, measured).await;
-            measured.ok()?.ok()?
+            let request = request_for(known.as_ref()?, service, context).ok()?;
+            let provider = provider(&request).ok()?;
+            let measured = join(provider.size(request.clone()), provider.is_unused(request));
+            let (bytes, is_unused) = tokio::time::timeout(CONNECT_LIMIT, measured).await.ok()?;
+            Some((bytes.ok().flatten(), is_unused.unwrap_or(false)))
         };
+        let (bytes, is_unused) = measure.await.unwrap_or_default();
         ServiceSize {
             name: service.name.clone(),
-            bytes: measure.await,
+            bytes,
+            is_unused,
         }
     });
     join_all(sizes).await

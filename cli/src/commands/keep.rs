@@ -13,9 +13,9 @@ use common::text::typed;
 use host::printable;
 use serde_json::json;
 
-use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
+use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::suggestion::typed_application;
 
@@ -24,7 +24,7 @@ use crate::terminal::suggestion::typed_application;
 pub(crate) struct KeepArguments {
     /// The application.
     application: ApplicationName,
-    /// Directories and files below the application's directory, or directories of its image [default: list the kept ones].
+    /// Directories and files below the application's directory, or directories and SQLite databases of its image [default: list the kept ones].
     #[arg(value_name = "PATH")]
     paths: Vec<String>,
     /// Stop keeping the paths from the next deployment on. Their data stays in the service `kept` or `image-volumes`.
@@ -40,6 +40,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
         let request = KeepRequest {
             paths: arguments.paths.clone(),
             remove: arguments.remove,
+            instead_of: Vec::new(),
         };
         change(connection, name, &view, request).await?;
         view = connection.application(name).await?;
@@ -67,7 +68,18 @@ pub(crate) async fn change(
     request: KeepRequest,
 ) -> CommandResult {
     let action = format!("change the kept paths of `{}`", view.name);
-    let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
+    let send = async || {
+        if request.instead_of.is_empty() {
+            return connection.change(&CHANGE, view.id, &request, &action).await;
+        }
+        // The comparison would warn about paths that the node has found empty.
+        let key = idempotency_key()?;
+        let response = connection
+            .client
+            .change(&CHANGE, view.id, &request, Some(&key))
+            .await;
+        response.map_err(connection.failed(&*action))
+    };
     let changed = when_idle(connection, name, send).await?;
     if let Some(started) = changed.job.as_ref().filter(|one| !one.notices.is_empty()) {
         print_suggestions(connection, &started.notices);

@@ -26,6 +26,9 @@ pub struct KeepRequest {
     /// If true, later deployments no longer keep them. Their data stays in the service `kept`.
     #[serde(default)]
     pub remove: bool,
+    /// Kept paths that the application does not use. The release that keeps `paths` no longer has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instead_of: Vec<String>,
 }
 
 /// The result of changing the kept paths.

@@ -178,6 +178,9 @@ pub struct ServiceSize {
     /// The size in bytes; omitted if the server does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
+    /// True for a PostgreSQL or MySQL that shows no sign of a connection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
 }
 
 /// The response to an accepted operation on a service's data.

@@ -1,7 +1,7 @@
 //! Directories and files of the package that persist across versions (`application.keep`).
 //!
 //! They are stored in an ordinary directory service, [`SERVICE`], under their own paths. So placement, backups,
-//! restores and moves need not know about them. An absolute path is a directory of an image, and becomes a volume.
+//! restores and moves need not know about them. An absolute path is in an image, and becomes a volume.
 //!
 //! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
 //! wrote to it, and then `heart/src/keep.rs`, which carries their files over.
@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::FILESYSTEM;
 use super::image::absolute_path;
-use crate::application::{HOME, ServiceSpec, VersionSpec};
+use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::id::{InstanceId, PluginName, ServiceName};
+use crate::protocol::Feature;
 use crate::secret::Hidden;
 
 /// The usual extensions of SQLite databases.
@@ -79,7 +80,7 @@ pub enum KeepError {
     )]
     NotInImage,
     #[error(
-        "an image keeps only directories: name the one that contains `{0}`, or add a slash if this is one"
+        "an image keeps only directories and SQLite databases: name the one that contains `{0}`, or add a slash if this is one"
     )]
     FileInImage(String),
     #[error("volumes are stored in a directory `image-volumes`, but another service has this name")]
@@ -129,10 +130,10 @@ impl KeptPath {
         Ok(path)
     }
 
-    /// Reads the absolute path of a directory in an image.
+    /// Reads the absolute path of a directory or an SQLite database in an image.
     ///
     /// # Errors
-    /// If it cannot be a volume, or looks like a file.
+    /// If it cannot be a volume, or looks like another file.
     pub fn in_image(text: &str) -> Result<Self, KeepError> {
         if text.contains(['*', '?', '$']) {
             return Err(KeepError::Pattern);
@@ -147,15 +148,37 @@ impl KeptPath {
             Ok(path)
         } else if text.ends_with('/') {
             Ok(Self(format!("{path}/")))
+        } else if path.is_database() {
+            Ok(path)
         } else {
             Err(KeepError::FileInImage(path.0))
         }
     }
 
-    /// True for a directory of an image.
+    /// True for a path in an image.
     #[must_use]
     pub fn is_in_image(&self) -> bool {
         self.0.starts_with('/')
+    }
+
+    /// True for a file with the name of an SQLite database.
+    #[must_use]
+    pub fn is_database(&self) -> bool {
+        SQLITE_EXTENSIONS
+            .iter()
+            .any(|ending| self.0.ends_with(ending))
+    }
+
+    /// The feature that a cluster needs to keep it.
+    #[must_use]
+    pub fn feature(&self) -> Feature {
+        if !self.is_in_image() {
+            Feature::KeptPaths
+        } else if self.is_directory() {
+            Feature::KeptImagePaths
+        } else {
+            Feature::KeptImageFiles
+        }
     }
 
     /// The path from the top of the package or image.
@@ -268,6 +291,18 @@ impl VersionSpec {
             Ok(())
         } else {
             Err(KeepError::NameTaken)
+        }
+    }
+
+    /// Stops keeping a path, whether it is a volume or not.
+    pub fn remove_kept_path(&mut self, path: &KeptPath) {
+        self.keep.retain(|known| known.path() != path.path());
+        for spec in &mut self.instance_types {
+            if let Program::Image(image) = &mut spec.runtime.program {
+                image
+                    .volumes
+                    .retain(|volume| Path::new(&volume.path) != path.path());
+            }
         }
     }
 

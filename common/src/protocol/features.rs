@@ -167,6 +167,8 @@ features! {
         Deployments: "deployments with settings, which are stored together",
         Isolation: "the isolation of applications",
         Toolchains: "toolchains, and versions of managed servers",
+        KeptImageFiles: "kept databases of images",
+        ReplacedPaths: "keeping a path instead of another",
     ],
 }
 

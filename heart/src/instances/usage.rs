@@ -89,8 +89,8 @@ impl UsageMonitor {
                 _ = ticker.tick() => true,
                 // An instance that has just started is measured immediately, before its deployment ends.
                 Ok(()) = self.snapshot.wait_for(|snapshot| {
-                    let mut running = snapshot.instances.iter().filter(|one| has_started(one));
-                    running.any(|one| runs.get(&one.id).is_none_or(|run| run.started.is_none()))
+                    let mut running = snapshot.instances.iter().filter(|report| has_started(report));
+                    running.any(|report| runs.get(&report.id).is_none_or(|run| run.started.is_none()))
                 }).map_ok(drop) => false,
             };
             let reports = self.snapshot.borrow().instances.clone();
@@ -135,7 +135,9 @@ impl UsageMonitor {
         let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
         let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
         self.usages.send_if_modified(|published| {
-            let count = |usage: &Usage| usage.unkept.len() + usage.new_databases.len();
+            let count = |usage: &Usage| {
+                usage.unkept.len() + usage.new_databases.len() + usage.misplaced.len()
+            };
             let known = |id| published.get(id).map_or(0, count);
             let has_news = usages.iter().any(|(id, usage)| count(usage) > known(id));
             *published = Arc::new(usages);
@@ -211,6 +213,7 @@ impl WatchedRun {
                 .is_some_and(|start| start.elapsed() < DATABASE_WATCH)
             {
                 self.usage.new_databases = keep::new_databases(&self.directory);
+                self.usage.misplaced = keep::misplaced_paths(&self.directory);
             }
         }
     }

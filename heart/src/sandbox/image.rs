@@ -5,9 +5,10 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
-use std::os::unix::fs::{MetadataExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
+use common::application::image::Volume;
 use nix::sched::{CloneFlags, unshare};
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat, openat2, unlinkat};
 use rustix::io::Errno;
@@ -17,6 +18,9 @@ use super::build::{
     bind, make_devices, mount_writable, open_or_create, show_processes, switch_root, under_root,
 };
 use super::{Sandbox, open_below, read_only, with_context};
+
+/// The directory in which the volumes of single files are mounted.
+const FILE_VOLUMES: &str = "/.pm-kept";
 
 /// The image of a sandbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +55,27 @@ pub struct VolumeMount {
     pub name: String,
     /// Its path in the sandbox.
     pub inside: PathBuf,
+    /// The path that becomes a link to the volume's file of the same name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<PathBuf>,
+}
+
+impl VolumeMount {
+    /// The mount of a volume in `store`. A database is linked, because SQLite puts its journals next to the real file.
+    pub(crate) fn new(store: &Path, volume: &Volume) -> Self {
+        let path = PathBuf::from(&volume.path);
+        let (inside, link) = if volume.is_file {
+            (Path::new(FILE_VOLUMES).join(&volume.name), Some(path))
+        } else {
+            (path, None)
+        };
+        Self {
+            store: store.to_owned(),
+            name: volume.name.clone(),
+            inside,
+            link,
+        }
+    }
 }
 
 /// A file or a directory of a sandbox that is not part of a volume.
@@ -84,6 +109,10 @@ impl Sandbox {
             self.mount_system(site, changes, users)
                 .map_err(with_context("the writable system"))?;
             self.hide(site)?;
+        }
+        for volume in &image.volumes {
+            self.link_file(volume, &root)
+                .map_err(with_context(&format!("the volume {}", volume.name)))?;
         }
         self.mount_volumes_and_files(image, &root)?;
         for one in &self.mounts {
@@ -125,6 +154,22 @@ impl Sandbox {
                 .map_err(with_context(&format!("the volume {}", inside.display())))?;
         }
         Ok(())
+    }
+
+    /// Puts the link of a volume for a single file in place of the image's file.
+    fn link_file(&self, volume: &VolumeMount, root: &File) -> io::Result<()> {
+        let link = volume.link.as_ref();
+        let Some((parent, name)) = link.and_then(|link| link.parent().zip(link.file_name())) else {
+            return Ok(());
+        };
+        let parent = self.make_directory(root, parent)?;
+        match unlinkat(&parent, name, AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let link = descriptor_path(&parent).join(name);
+        symlink(volume.inside.join(name), &link)?;
+        lchown(link, self.process_user(), self.process_user())
     }
 
     fn mount_inside(&self, source: &File, inside: &Path, root: &File) -> io::Result<()> {

@@ -34,13 +34,13 @@ async fn change(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, KeepRequest>,
 ) -> ApiResult<KeepChanged> {
-    let paths = api.read(|state| {
+    let parsed = api.read(|state| {
         let application = state.applications().get(&call.path);
         let spec = application
             .and_then(Application::current_or_newest)
             .map(|one| &one.spec);
         let added = application.map_or_else(Vec::new, |one| one.keep.clone());
-        let paths = call.body.paths.iter().map(|text| {
+        let parse = |text: &String| {
             // The path may be from before the application changed to or from an image.
             let known = added
                 .iter()
@@ -48,14 +48,26 @@ async fn change(
             known
                 .cloned()
                 .map_or_else(|| parse_path(text, spec.map(AsRef::as_ref)), Ok)
-        });
-        paths.collect::<Result<Vec<KeptPath>, _>>()
+        };
+        let parse_all = |texts: &[String]| {
+            texts
+                .iter()
+                .map(parse)
+                .collect::<Result<Vec<KeptPath>, _>>()
+        };
+        Ok((
+            parse_all(&call.body.paths)?,
+            parse_all(&call.body.instead_of)?,
+        ))
     });
-    let paths = paths.map_err(|error| refusal(&error.to_string()))?;
-    if !call.body.remove && paths.iter().any(KeptPath::is_in_image) {
-        // These would create the volume without what the instances have written.
+    let (paths, instead_of) = parsed.map_err(|error: KeepError| refusal(&error.to_string()))?;
+    let in_images = paths.iter().filter(|path| path.is_in_image());
+    if let Some(feature) = Feature::newest(in_images.map(|path| Some(path.feature())))
+        && !call.body.remove
+    {
+        // Older hearts would create the volume without what the instances have written.
         let reports = api.reports().await?;
-        api.read(|state| state.check_hearts_keep(&reports, Feature::KeptImagePaths, None))?;
+        api.read(|state| state.check_hearts_keep(&reports, feature, None))?;
     }
     let node = if call.body.remove {
         None
@@ -67,6 +79,7 @@ async fn change(
         paths,
         remove: call.body.remove,
         node,
+        instead_of,
     });
     if !call.body.remove {
         check_new_paths(&api, Some(call.path)).await?;

@@ -75,6 +75,7 @@ pub(super) fn image() -> ImageSpec {
         volumes: vec![Volume {
             name: "mongodb".to_owned(),
             path: "/data/db".to_owned(),
+            is_file: false,
         }],
         // Only sharded clusters use this volume.
         ephemeral: vec!["/data/configdb".to_owned()],

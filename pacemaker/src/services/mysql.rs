@@ -88,6 +88,20 @@ impl Provider for Mysql {
         Ok(size)
     }
 
+    /// MySQL counts no connections by database, so this is true if there is no session and no table.
+    async fn is_unused(&self, request: ServiceRequest) -> io::Result<bool> {
+        let query = "SELECT NOT EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = ?) \
+            AND NOT EXISTS (SELECT 1 FROM information_schema.processlist WHERE db = ?)";
+        let Account { name, .. } = Account::for_request(&request)?;
+        let mut connection = connect(&request).await?;
+        let is_unused = connection
+            .exec_first(query, (&name, &name))
+            .await
+            .map_err(io_error)?;
+        connection.disconnect().await.map_err(io_error)?;
+        Ok(is_unused == Some(true))
+    }
+
     async fn prepare(&self, request: ServiceRequest, number: u64) -> io::Result<Option<String>> {
         beside::prepare(&request, number).await
     }

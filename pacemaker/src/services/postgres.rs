@@ -80,6 +80,10 @@ impl Provider for Postgres {
         size(&connect(&request).await?, &name).await
     }
 
+    async fn is_unused(&self, request: ServiceRequest) -> io::Result<bool> {
+        activity::is_unused(&request).await
+    }
+
     async fn activity(&self, request: ServiceRequest) -> io::Result<DatabaseActivity> {
         activity::read(&request).await
     }

@@ -3,7 +3,7 @@
 //! Each is a subdirectory of one ordinary directory service, [`VOLUMES`]. So placement, backups, restores and moves
 //! need not know about them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,9 @@ pub struct Volume {
     pub name: String,
     /// Its path in the image.
     pub path: String,
+    /// True if the path is a link to the file with the same name in the directory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_file: bool,
 }
 
 /// Normalizes a path in an image; none for the root, and for a path that is relative, too long or has `..`.
@@ -66,7 +69,18 @@ impl Volume {
     /// Its path as `pm keep` would name it, if it can.
     #[must_use]
     pub fn kept_path(&self) -> Option<KeptPath> {
-        KeptPath::in_image(&format!("{}/", self.path)).ok()
+        let ending = if self.is_file { "" } else { "/" };
+        KeptPath::in_image(&format!("{}{ending}", self.path)).ok()
+    }
+
+    /// The path of its directory or its file in the service.
+    #[must_use]
+    pub fn stored_path(&self) -> PathBuf {
+        let mut stored = PathBuf::from(&self.name);
+        if self.is_file {
+            stored.extend(Path::new(&self.path).file_name());
+        }
+        stored
     }
 
     /// Reads `NAME:/path`, or `/path` for a volume that only this type has.
@@ -75,7 +89,11 @@ impl Volume {
         let Some((name, path)) = text.split_once(':').filter(|_| !text.starts_with('/')) else {
             let path = absolute_path(text)?;
             let name = format!("{owner}{}", path.replace('+', "%2B").replace('/', "+"));
-            return Some(Self { name, path });
+            return Some(Self {
+                name,
+                path,
+                is_file: false,
+            });
         };
         let is_name = name.len() <= PATH_MAX_BYTES
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -86,6 +104,7 @@ impl Volume {
         Some(Self {
             name: name.to_owned(),
             path,
+            is_file: false,
         })
     }
 }
@@ -122,9 +141,11 @@ impl VersionSpec {
             if let Program::Image(image) = &mut spec.runtime.program
                 && !image.has_volume_for(path.path())
             {
-                image
-                    .volumes
-                    .extend(Volume::parse(&path.to_string(), &spec.name));
+                let volume = Volume::parse(&path.to_string(), &spec.name);
+                image.volumes.extend(volume.map(|volume| Volume {
+                    is_file: !path.is_directory(),
+                    ..volume
+                }));
                 if image.volumes.len() > VOLUMES_MAX {
                     return Err(KeepError::TooMany);
                 }

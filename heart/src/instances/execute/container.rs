@@ -114,7 +114,7 @@ impl Shared {
         writers.retain(|writer| {
             let is_owner = writer.instance_type.as_ref().is_some_and(|name| {
                 process.instance_type == Some(name)
-                    || Volume::parse(&volume.path, name).as_ref() == Some(volume)
+                    || Volume::parse(&volume.path, name).is_some_and(|own| own.name == volume.name)
             });
             let kept = KeepRecord::read(&writer.directory)
                 .unwrap_or_default()
@@ -160,11 +160,7 @@ impl Shared {
         let store = self.directories.data(application).join(name);
         let (mut all, user) = (image.volumes.clone(), sandbox.process_user());
         all.sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
-        let mounts = all.iter().map(|one| VolumeMount {
-            store: store.clone(),
-            name: one.name.clone(),
-            inside: (&one.path).into(),
-        });
+        let mounts = all.iter().map(|volume| VolumeMount::new(&store, volume));
         sandbox.image.get_or_insert_default().volumes = mounts.collect();
         let guard = self.keep_locks.of(application).lock_owned().await;
         let mut new = Vec::new();
@@ -174,12 +170,15 @@ impl Shared {
                 new.push(self.new_volume(process, volume).await?);
             }
         }
-        let directory = process.directory.clone();
+        let (directory, instances) = (process.directory.clone(), self.directories.instances());
         let created = tokio::task::spawn_blocking(move || {
             let _guard = guard;
             let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
             new.iter()
                 .try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
+            if all.iter().any(|volume| volume.is_file) {
+                keep::save_replaced_of_all(&instances, &store)?;
+            }
             keep::record_volumes(&directory, store, &all)
         });
         let created = created.await.map_err(io::Error::other).flatten();

@@ -1,16 +1,20 @@
-//! Finds the SQLite databases that a process has written where they do not persist.
+//! Finds the SQLite databases that a process has written where they do not persist, and the kept paths that it does
+//! not use.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::slice;
 use std::time::SystemTime;
 
-use common::application::keep::SQLITE_EXTENSIONS;
+use common::application::keep::{KeptPath, SQLITE_EXTENSIONS};
 use common::assignment::Subject;
 use common::instance::{Failure, FailureCode};
 use common::workspace::DEFAULT_WORKSPACE;
 use rustix::fs::OFlags;
 
+use super::record::KeepRecord;
 use super::written::{
     ENTRIES_MAX, REPORTED_MAX, is_disposable, is_new, is_one_of, kept_path, list_entries,
     path_to_keep, start_of, written_since,
@@ -21,6 +25,40 @@ use crate::sandbox::open_below;
 
 /// The first bytes of an SQLite database.
 const SQLITE: &[u8; 16] = b"SQLite format 3\0";
+
+/// The levels of empty directories that an image may have prepared next to its database.
+const EMPTY_DEPTH_MAX: u32 = 3;
+
+/// The kept paths that are still empty, each with a path of the same name that a running instance has created. Blocks.
+pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, String> {
+    let record = KeepRecord::read(directory).unwrap_or_default();
+    let empty = record.empty_paths();
+    if empty.is_empty() {
+        return BTreeMap::new();
+    }
+    let mut created = list_entries(directory, ENTRIES_MAX, |path| is_searched(directory, path));
+    // The directories above a kept path are created for its mount.
+    created.retain(|(path, _)| {
+        record
+            .paths
+            .iter()
+            .all(|kept| !kept.relative().starts_with(path))
+    });
+    let pairs = empty.into_iter().filter_map(|kept| {
+        let (path, _) = created.iter().find(|(path, metadata)| {
+            path.file_name() == kept.path().file_name()
+                && metadata.is_dir() == kept.is_directory()
+                && is_new(directory, path)
+        })?;
+        let actual = if kept.is_directory() {
+            kept_path(directory, path)?.into()
+        } else {
+            paths_for(directory, slice::from_ref(path)).pop()?
+        };
+        Some((kept.to_string(), actual))
+    });
+    pairs.take(REPORTED_MAX).collect()
+}
 
 /// The paths that would keep the databases that a running instance has created. Blocks.
 pub(crate) fn new_databases(directory: &WorkDirectory) -> Vec<String> {
@@ -63,7 +101,11 @@ pub(crate) fn check_no_lost_database(
 
 fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> Failure {
     let to_keep = if directory.has_image() {
-        Path::new("/").join(path_to_keep(directory, path))
+        let own = paths_for(directory, &[path.to_owned()]).pop();
+        own.map_or_else(
+            || Path::new("/").join(path_to_keep(directory, path)),
+            PathBuf::from,
+        )
     } else {
         path.to_owned()
     };
@@ -79,16 +121,16 @@ fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> F
     failure(FailureCode::ReleaseFailed, text)
 }
 
+/// True for a directory that may have a new database. Some frameworks have theirs in the project's `tmp`.
+fn is_searched(directory: &WorkDirectory, path: &Path) -> bool {
+    let is_own_temporary = is_one_of(path.file_name(), &["tmp", "temp"])
+        && !(directory.has_image() && is_one_of(Some(path.as_os_str()), &["tmp", "var/tmp"]));
+    is_own_temporary || !is_disposable(directory, path)
+}
+
 /// The databases that were created after a time, except for caches. SQLite leaves a file empty until its first table.
 fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
-    // Some frameworks have their database in the project's `tmp`.
-    let is_own_temporary = |path: &Path| {
-        is_one_of(path.file_name(), &["tmp", "temp"])
-            && !(directory.has_image() && is_one_of(Some(path.as_os_str()), &["tmp", "var/tmp"]))
-    };
-    let entries = list_entries(directory, ENTRIES_MAX, |path| {
-        is_own_temporary(path) || !is_disposable(directory, path)
-    });
+    let entries = list_entries(directory, ENTRIES_MAX, |path| is_searched(directory, path));
     let databases = entries.into_iter().filter(|(path, metadata)| {
         let name = path
             .file_name()
@@ -114,24 +156,42 @@ fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
     read.is_ok() && header == *SQLITE
 }
 
-/// The paths that keep these files. A directory in which the image has files is left out, because it may contain code.
+/// The paths that keep these files. In an image, that is their directory, unless it has files, which may be code.
 fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
     let paths = files.iter().filter_map(|file| {
-        let path = if directory.has_image() {
-            let parent = file.parent()?;
-            let entry = fs::read_dir(directory.tree().join(parent))
-                .ok()
-                .and_then(|mut entries| entries.next());
-            entry.is_none().then(|| parent.to_owned())?
-        } else if file.extension().is_some() {
-            file.clone()
+        if !directory.has_image() {
+            let path = if file.extension().is_some() {
+                file.clone()
+            } else {
+                path_to_keep(directory, file)
+            };
+            return kept_path(directory, &path);
+        }
+        let parent = file.parent()?;
+        if has_files(&directory.tree().join(parent), EMPTY_DEPTH_MAX) {
+            kept_path(directory, file).filter(KeptPath::is_database)
         } else {
-            path_to_keep(directory, file)
-        };
-        Some(kept_path(directory, &path)?.into())
+            let created = parent
+                .ancestors()
+                .take_while(|path| is_new(directory, path));
+            kept_path(directory, created.last().unwrap_or(parent))
+        }
     });
+    let paths = paths.map(String::from);
     let mut paths: Vec<String> = paths.collect();
     paths.sort();
     paths.dedup();
     paths
+}
+
+/// True unless a directory is missing, or has only empty directories and placeholders.
+fn has_files(directory: &Path, depth: u32) -> bool {
+    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.any(|entry| match entry.file_type() {
+        Ok(kind) if kind.is_dir() && depth > 0 => has_files(&entry.path(), depth - 1),
+        Ok(_) | Err(_) => !is_one_of(
+            Some(&entry.file_name()),
+            &[".gitkeep", ".keep", ".gitignore"],
+        ),
+    })
 }

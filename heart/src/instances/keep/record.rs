@@ -19,7 +19,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::directories::WorkDirectory;
-use crate::sandbox::{KeptMounts, open_below};
+use crate::sandbox::{KeptMounts, descriptor_path, open_below};
 
 /// The endings of the files that belong to an SQLite database.
 pub(crate) const SIDECAR_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
@@ -41,6 +41,9 @@ pub(crate) struct KeepRecord {
     links: BTreeMap<KeptPath, Vec<Stamp>>,
     /// The paths that are directories, each with its inode in the store.
     directories: BTreeMap<PathBuf, u64>,
+    /// The places in the store of the paths of an image. Those of a package are stored under their own names.
+    #[serde(default)]
+    volumes: BTreeMap<KeptPath, PathBuf>,
 }
 
 /// Held while changing any record, or saving files.
@@ -65,6 +68,22 @@ impl KeepRecord {
 
     fn write(&self, directory: &WorkDirectory) -> io::Result<()> {
         host::write_private(&directory.keep_record(), &serde_json::to_vec(self)?)
+    }
+
+    /// The paths for which the store has no file, or an empty directory. Blocks.
+    pub(super) fn empty_paths(&self) -> Vec<&KeptPath> {
+        let Ok(store) = File::open(&self.store) else {
+            return Vec::new();
+        };
+        let is_empty = |path: &&KeptPath| {
+            let stored = self.volumes.get(path).map_or(path.path(), PathBuf::as_path);
+            match open_below(&store, stored, OFlags::PATH | OFlags::DIRECTORY) {
+                Ok(opened) => fs::read_dir(descriptor_path(&opened))
+                    .is_ok_and(|mut entries| entries.next().is_none()),
+                Err(errno) => errno == Errno::NOENT,
+            }
+        };
+        self.paths.iter().filter(is_empty).collect()
     }
 
     /// Records that the store has what an instance wrote to these paths.
@@ -130,13 +149,27 @@ pub(crate) fn record_volumes(
         .map(|volume| Path::new(&volume.name))
         .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
         .collect();
-    KeepRecord {
-        paths: volumes.iter().filter_map(Volume::kept_path).collect(),
+    let mut record = KeepRecord {
         store,
         directories,
         ..KeepRecord::default()
+    };
+    for (path, volume) in volumes
+        .iter()
+        .filter_map(|volume| Some((volume.kept_path()?, volume)))
+    {
+        if volume.is_file {
+            // Until the sandbox makes the link, the file may be the image's own, which must never be saved.
+            let files = match File::open(directory.written()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+                written => replacements(&written?, &path)?,
+            };
+            record.links.insert(path.clone(), stamps(&files)?);
+        }
+        record.volumes.insert(path.clone(), volume.stored_path());
+        record.paths.push(path);
     }
-    .write(directory)
+    record.write(directory)
 }
 
 /// True if a restore has replaced a directory that an instance has mounted: the mount follows the old one. Blocks.
@@ -177,20 +210,13 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
     let (written, store) = (File::open(directory.written())?, File::open(&record.store)?);
     let mut has_saved = false;
     for (path, saved) in &mut record.links {
-        let path = path.path();
-        let Some(file) = regular_file(&written, path)? else {
-            continue;
-        };
-        let mut files = vec![(path.to_owned(), Some(file))];
-        for suffix in SIDECAR_SUFFIXES {
-            let mut sidecar = OsString::from(path);
-            sidecar.push(suffix);
-            let file = regular_file(&written, sidecar.as_ref())?;
-            files.push((sidecar.into(), file));
-        }
-        let stamps = files.iter().filter_map(|(_, file)| file.as_ref());
-        let stamps = stamps.map(stamp).collect::<io::Result<Vec<Stamp>>>()?;
-        if stamps == *saved || inode_of_directory(&store, path).is_some() {
+        let files = replacements(&written, path)?;
+        let stamps = stamps(&files)?;
+        let path = record
+            .volumes
+            .get(path)
+            .map_or(path.path(), PathBuf::as_path);
+        if files.is_empty() || stamps == *saved || inode_of_directory(&store, path).is_some() {
             continue;
         }
         let parent = Path::new(".").join(path.parent().unwrap_or(path));
@@ -209,6 +235,30 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
         record.write(directory)?;
     }
     Ok(())
+}
+
+/// The file that an instance has put in place of a link, and the journals that it may have. Empty if the link is there.
+fn replacements(written: &File, path: &KeptPath) -> io::Result<Vec<(PathBuf, Option<File>)>> {
+    let path = path.relative();
+    let Some(file) = regular_file(written, path)? else {
+        return Ok(Vec::new());
+    };
+    let mut files = vec![(path.to_owned(), Some(file))];
+    for suffix in SIDECAR_SUFFIXES {
+        let mut sidecar = OsString::from(path);
+        sidecar.push(suffix);
+        let file = regular_file(written, sidecar.as_ref())?;
+        files.push((sidecar.into(), file));
+    }
+    Ok(files)
+}
+
+fn stamps(files: &[(PathBuf, Option<File>)]) -> io::Result<Vec<Stamp>> {
+    files
+        .iter()
+        .filter_map(|(_, file)| file.as_ref())
+        .map(stamp)
+        .collect()
 }
 
 /// Opens a file of the instance; none if something else is there, such as the link.

@@ -88,12 +88,13 @@ impl FileWriter {
             return Vec::new();
         }
         let mut found = changes(&self.directory, path.relative());
-        // The path itself cannot become a link, and a volume cannot become a file.
+        // The path itself cannot become a link, and an image's directory cannot become a file.
         found.retain(|(entry, metadata)| {
             let is_below = entry
                 .parent()
                 .is_some_and(|parent| parent.starts_with(path.relative()));
-            is_below || metadata.is_dir() || metadata.is_file() && !path.is_in_image()
+            let may_be_file = !(path.is_in_image() && path.is_directory());
+            is_below || metadata.is_dir() || metadata.is_file() && may_be_file
         });
         found
     }

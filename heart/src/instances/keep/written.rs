@@ -133,7 +133,13 @@ pub(super) fn start_of(directory: &WorkDirectory) -> SystemTime {
 pub(super) fn kept_path(directory: &WorkDirectory, path: &Path) -> Option<KeptPath> {
     let path = path.to_string_lossy().into_owned();
     if directory.has_image() {
-        KeptPath::in_image(&format!("/{path}/")).ok()
+        let found = directory.written().join(&path).symlink_metadata();
+        let ending = if found.is_ok_and(|found| found.is_file()) {
+            ""
+        } else {
+            "/"
+        };
+        KeptPath::in_image(&format!("/{path}{ending}")).ok()
     } else {
         KeptPath::try_from(path).ok()
     }
@@ -309,14 +315,21 @@ pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
     }
 }
 
-/// The outermost directory of a file that has no code, or else the file itself. Images only keep directories.
+/// The outermost directory of a file that has no code, or else the file itself, if that can be kept.
 pub(super) fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
     let parents = file.ancestors().skip(1);
     let parents = parents.filter(|path| path.file_name().is_some() && !is_build_output(path));
     let suitable = parents
         .filter(|path| is_one_of(path.file_name(), &DATA_DIRECTORIES) || is_new(directory, path));
-    let parent = file.parent().filter(|_| directory.has_image());
-    suitable.last().or(parent).unwrap_or(file).to_owned()
+    let is_database = SQLITE_EXTENSIONS
+        .iter()
+        .any(|ending| file.to_string_lossy().ends_with(ending));
+    let fallback = if directory.has_image() && !is_database {
+        file.parent()
+    } else {
+        None
+    };
+    suitable.last().or(fallback).unwrap_or(file).to_owned()
 }
 
 #[cfg(test)]

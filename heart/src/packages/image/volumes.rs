@@ -4,7 +4,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use common::application::image::Volume;
 use host::{create_private_directory, set_owner, sync_directory};
@@ -28,31 +28,19 @@ pub(crate) fn create(
     tree: &ImageTree,
     user: Option<u32>,
 ) -> io::Result<()> {
-    let NewVolume { volume, writers } = new;
+    let volume = &new.volume;
     let target = store.join(&volume.name);
     if target.symlink_metadata().is_ok() {
         return Ok(());
     }
     let mut recovery = Recovery::begin(store, user)?;
-    let staged = recovery.files().join(volume.path.trim_start_matches('/'));
+    let mut staged = recovery.files().join(volume.path.trim_start_matches('/'));
     create_private_directory(staged.parent().unwrap_or(store))?;
-    match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
-        Ok(original) => copy(&descriptor_path(&original).join("."), &staged)?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            fs::create_dir(&staged)?;
-            fs::set_permissions(&staged, fs::Permissions::from_mode(0o755))?;
-            set_owner(&staged, user)?;
-        }
-        Err(error) => return Err(error),
-    }
-    if let Some(path) = volume.kept_path() {
-        recovery.merge(writers, &path)?;
-        // An instance that still runs may have replaced a directory with a link meanwhile.
-        open_below(
-            &File::open(recovery.files())?,
-            path.relative(),
-            OFlags::DIRECTORY,
-        )?;
+    if volume.is_file {
+        staged = stage_file(new, &staged, tree, &mut recovery)?;
+        set_owner(&staged, user)?;
+    } else {
+        stage_directory(new, &staged, (tree, user), &mut recovery)?;
     }
     if recovery.set_aside().exists() {
         // The image may serve this directory, so the name cannot be guessed.
@@ -68,6 +56,71 @@ pub(crate) fn create(
     renameat_with(CWD, &staged, CWD, &target, RenameFlags::NOREPLACE)?;
     sync_directory(store)?;
     recovery.finish()
+}
+
+/// Fills `staged` with the image's directory and the changes of the instances.
+fn stage_directory(
+    NewVolume { volume, writers }: &NewVolume,
+    staged: &Path,
+    (tree, user): (&ImageTree, Option<u32>),
+    recovery: &mut Recovery,
+) -> io::Result<()> {
+    match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
+        Ok(original) => copy(&descriptor_path(&original).join("."), staged)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            fs::create_dir(staged)?;
+            fs::set_permissions(staged, fs::Permissions::from_mode(0o755))?;
+            set_owner(staged, user)?;
+        }
+        Err(error) => return Err(error),
+    }
+    if let Some(path) = volume.kept_path() {
+        recovery.merge(writers, &path)?;
+        // An instance that still runs may have replaced a directory with a link meanwhile.
+        open_below(
+            &File::open(recovery.files())?,
+            path.relative(),
+            OFlags::DIRECTORY,
+        )?;
+    }
+    Ok(())
+}
+
+/// Returns a new directory with the newest state of a database, which is first collected at `staged`.
+fn stage_file(
+    NewVolume { volume, writers }: &NewVolume,
+    staged: &Path,
+    tree: &ImageTree,
+    recovery: &mut Recovery,
+) -> io::Result<PathBuf> {
+    let path = volume.kept_path().ok_or(io::ErrorKind::InvalidFilename)?;
+    match tree.resolve(path.path(), OFlags::PATH) {
+        Ok(original) if original.metadata()?.is_file() => {
+            let metadata = original.metadata()?;
+            fs::copy(descriptor_path(&original), staged)?;
+            lchown(staged, Some(metadata.uid()), Some(metadata.gid()))?;
+        }
+        Ok(_) => {
+            return Err(io::Error::other(format!(
+                "{path} is not a file: add a slash to keep a directory"
+            )));
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    recovery.merge(writers, &path)?;
+    let directory = recovery.result().join("volume");
+    fs::create_dir(&directory)?;
+    // SQLite creates its journals here, and the program may have switched to any user.
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o777))?;
+    // An instance that still runs may have replaced a directory with a link meanwhile.
+    let parent = Path::new(".").join(path.relative().with_file_name(""));
+    let parent = open_below(&File::open(recovery.files())?, &parent, OFlags::DIRECTORY)?;
+    for entry in fs::read_dir(descriptor_path(&parent))? {
+        let entry = entry?;
+        fs::rename(entry.path(), directory.join(entry.file_name()))?;
+    }
+    Ok(directory)
 }
 
 /// Copies a file, a link or a directory with its owners, modes and times.

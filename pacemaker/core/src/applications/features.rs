@@ -3,7 +3,6 @@
 //! This lists every field of a version and of its instance types, so that the compiler asks about new ones. Add new
 //! fields further down (of a cron or a health check) by hand.
 
-use common::application::keep::KeptPath;
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::manifest::service::serverless;
 use common::manifest::service::{POSTGRES, server};
@@ -41,7 +40,7 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
     ];
     let version_needs = version_needs.map(|(is_used, feature)| is_used.then_some(feature));
     let type_needs = instance_types.iter().map(type_feature);
-    let keep_needs = (!keep.is_empty()).then_some(Feature::KeptPaths);
+    let keep_needs = Feature::newest(keep.iter().map(|path| Some(path.feature())));
     let log_needs = logs.map(|_| Feature::LogLimits);
     let is_clean = prepare.as_ref().is_some_and(|prepare| prepare.is_clean);
     let build_needs = (is_clean || spec.fetched_languages().next().is_some())
@@ -65,9 +64,6 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
             skips_comparison.then_some(Feature::OptionalComparison),
             (*standby || services.iter().any(is_copied)).then_some(Feature::FileStandby),
             (*backs_up || recipe.is_some()).then_some(Feature::Recipes),
-            keep.iter()
-                .any(KeptPath::is_in_image)
-                .then_some(Feature::KeptImagePaths),
             build_needs,
             (!spec.tools().is_empty() || services.iter().any(|service| service.version.is_some()))
                 .then_some(Feature::Toolchains),

@@ -38,18 +38,22 @@ pub struct KeepPaths {
     /// The node on which files were written to the paths. It stores them, unless the application has files elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
+    /// Unused paths of the current version, which its new release no longer keeps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instead_of: Vec<KeptPath>,
 }
 
 impl LogCommand for KeepPaths {
     fn needs(&self) -> Option<Feature> {
-        let has_volume = self.paths.iter().any(KeptPath::is_in_image);
-        Some(if has_volume {
-            Feature::KeptImagePaths
-        } else if self.node.is_some() {
-            Feature::KeptPathNode
-        } else {
-            Feature::KeptPaths
-        })
+        let own = [
+            Some(Feature::KeptPaths),
+            self.node.map(|_| Feature::KeptPathNode),
+            (!self.instead_of.is_empty()).then_some(Feature::ReplacedPaths),
+        ];
+        Feature::newest(
+            own.into_iter()
+                .chain(self.paths.iter().map(|path| Some(path.feature()))),
+        )
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -115,6 +119,9 @@ impl KeepPaths {
         mut application: Application,
         mut version: Version,
     ) -> Result<Outcome, Rejection> {
+        for path in &self.instead_of {
+            version.spec.remove_kept_path(path);
+        }
         let result = version.spec.add_kept_paths(&self.paths);
         result.map_err(|error| refusal(&error))?;
         application.check_names(&version.spec.services)?;

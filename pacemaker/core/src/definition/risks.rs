@@ -197,7 +197,7 @@ fn endangered_volumes(running: &Definition, wanted: &Definition, typed: &str) ->
     let mut all = Vec::new();
     let mut add = |part, name: &str, text| all.push(effect(part, name, Risk::LosesData, text));
     let mut names: BTreeSet<_> = volumes(wanted).map(|one| &one.name).collect();
-    for Volume { name, path } in volumes(running).filter(|one| names.insert(&one.name)) {
+    for Volume { name, path, .. } in volumes(running).filter(|one| names.insert(&one.name)) {
         add(
             Part::Volume,
             name,

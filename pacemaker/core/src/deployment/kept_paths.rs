@@ -1,7 +1,7 @@
 //! The paths that a deployment keeps in addition to its manifest's, and the checks before any path is kept.
 
 use common::application::ServiceSpec;
-use common::application::keep::{self, KeptPath, SQLITE_EXTENSIONS};
+use common::application::keep::{self, KeptPath};
 use common::assignment::DISK_RESERVE_BYTES;
 use common::id::{ApplicationId, NodeId};
 use common::manifest::service::{self, MYSQL, POSTGRES};
@@ -51,11 +51,7 @@ impl Draft<'_> {
         let (is_first, mut obstacle) = (self.application.current.is_none(), self.obstacle());
         if is_first && self.has_suggested_database() && obstacle == Some(Obstacle::Database) {
             // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
-            new.retain(|path| {
-                !SQLITE_EXTENSIONS
-                    .iter()
-                    .any(|ending| path.to_string().ends_with(ending))
-            });
+            new.retain(|path| !path.is_database());
             obstacle = None;
         }
         self.spec
@@ -65,7 +61,8 @@ impl Draft<'_> {
             state.check_hearts_keep(reports, Feature::KeptPaths, None)?;
         }
         new.retain(|path| !path.is_in(&self.spec.keep));
-        if !state.common_protocol(reports).supports(Feature::KeptPaths) {
+        let protocol = state.common_protocol(reports);
+        if new.iter().any(|path| !protocol.supports(path.feature())) {
             obstacle = obstacle.or(Some(Obstacle::NotUpgraded));
         }
         let keeps_new = !new.is_empty() && obstacle.is_none();

@@ -58,3 +58,15 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
             .map(number),
     })
 }
+
+/// True if a database has had no session. A new session is counted only after a moment, and a crash resets the count.
+pub(super) async fn is_unused(request: &ServiceRequest) -> io::Result<bool> {
+    let query = "SELECT sessions = 0 AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL) \
+        FROM pg_stat_database WHERE datname = $1";
+    let account = Account::for_request(request)?;
+    let row = connect(request)
+        .await?
+        .query_one(query, &[&account.name])
+        .await;
+    Ok(row.map_err(|error| io_error(&error))?.get(0))
+}

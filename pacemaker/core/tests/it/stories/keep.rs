@@ -71,6 +71,7 @@ fn keeping_a_path_gathers_all_versions_on_the_node_of_a_running_instance() {
     let before = live_processes(&world);
 
     let keep = Command::KeepPaths(KeepPaths {
+        instead_of: Vec::new(),
         node: None,
         application: APPLICATION,
         paths: data(),
