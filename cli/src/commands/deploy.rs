@@ -3,11 +3,11 @@
 //! To read how it works, read [`Deployment::deploy_planned`]. Pushes, recipes and `pm dev` make a [`Deployment`] too.
 
 mod arguments;
+mod first_data;
 mod first_start;
 mod image;
 mod job;
 mod needs;
-mod new_databases;
 mod output;
 mod package;
 mod plan;
@@ -23,6 +23,7 @@ mod visit;
 use std::path::PathBuf;
 
 use common::api::ApplicationView;
+use common::api::keep::KeepRequest;
 use common::api::settings::SettingChange;
 use common::id::ApplicationName;
 use common::origin::Origin;
@@ -155,14 +156,14 @@ impl Deployment {
         if let Err(error) = &deployed
             && let Some(failure) = &error.failure
             && !failure.fields.new_databases.is_empty()
-            && plan.database_watch().is_some()
+            && plan.needs_to_observe().is_some()
         {
-            new_databases::keep_paths(
-                connection,
-                plan.application(),
-                failure.fields.new_databases.clone(),
-            )
-            .await?;
+            let request = KeepRequest {
+                paths: failure.fields.new_databases.clone(),
+                remove: false,
+                instead_of: Vec::new(),
+            };
+            first_data::keep_paths(connection, plan.application(), request).await?;
             deployed = self.start_and_follow(connection, &plan, &package).await;
         }
         Ok(DeployOutput {
@@ -192,7 +193,7 @@ impl Deployment {
             started: &started,
             before: plan.before.as_ref(),
             is_recognized: plan.manifest.is_recognized(),
-            database_watch: plan.database_watch(),
+            needs: plan.needs_to_observe(),
         };
         started
             .follow(connection, &self.arguments, &plan.action)

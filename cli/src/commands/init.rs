@@ -160,7 +160,13 @@ fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
         generated,
         required,
         may_create_database,
+        has_pages: _,
+        guessed_paths: _,
+        image_databases,
     } = needs;
+    notices.extend(image_databases.iter().map(|path| {
+        PlanItem::notice(format!("a manifest cannot keep a file of an image: after the first deployment, run `pm keep {application} {}`", common::text::typed(&path.to_string())))
+    }));
     if *may_create_database {
         let notice =
             "the project mentions SQLite, but its file was not found: list it under `keep`";

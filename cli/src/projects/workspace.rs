@@ -25,7 +25,9 @@ pub(crate) fn find(directory: &Path, limit: Option<&Path>) -> Option<(PathBuf, S
                 .iter()
                 .any(|owner| owner.join(MANIFEST_FILE).exists());
             (!has_manifest
-                && top.join("package.json").exists()
+                && ["package.json", "uv.lock"]
+                    .iter()
+                    .any(|file| top.join(file).exists())
                 && project::needs_workspace(&list(top), &read, member))
             .then(|| (top.to_owned(), member.to_owned()))
         })

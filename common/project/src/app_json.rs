@@ -73,6 +73,20 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
+/// The names of the variables that the file declares, each with its place.
+pub(crate) fn variables(source: &Source<'_>) -> Vec<(String, String)> {
+    let text = source.text(FILE).unwrap_or_default();
+    let root: Value = serde_json::from_str(&text).unwrap_or_default();
+    let names = root
+        .get("env")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(Map::keys);
+    names
+        .map(|name| (name.clone(), locate(&text, name)))
+        .collect()
+}
+
 /// Adds the variables of `env`. `text` is the file.
 fn add_variables(source: &Source<'_>, all: &Map<String, Value>, text: &str, draft: &mut Draft) {
     for (name, value) in all
@@ -86,6 +100,23 @@ fn add_variables(source: &Source<'_>, all: &Map<String, Value>, text: &str, draf
             .filter(|_| value.get("generator").is_some_and(|kind| kind == "secret"))
         {
             needs::generate(existing, (name, SECRET_LENGTH), &locate(text, name), draft);
+            continue;
+        }
+        let is_open = value.get("value").is_none_or(|value| value == "");
+        if let Some(existing) = source.existing
+            && source.has_current_plan()
+            && is_open
+            && value
+                .get("required")
+                .is_some_and(|is_required| is_required == true)
+        {
+            if !existing.variables.contains_key(name) && !existing.service_variables.contains(name)
+            {
+                draft
+                    .needs
+                    .required
+                    .insert(name.clone(), locate(text, name));
+            }
             continue;
         }
         let value = match value.as_object() {

@@ -3,6 +3,7 @@
 
 mod application;
 mod commands;
+mod data_directories;
 mod databases;
 mod document;
 mod environment;
@@ -17,6 +18,7 @@ mod templates;
 
 use std::rc::Rc;
 
+use common::application::image::Capability;
 use common::launch::quoted;
 use common::manifest::parse_foreign;
 use common::manifest::service::POSTGRES;
@@ -29,6 +31,7 @@ use crate::draft::database::Database;
 
 pub use application::ComposeOptions;
 pub(super) use application::draft;
+pub(super) use data_directories::{add_volumes, is_below};
 pub use environment::ComposeSettings;
 
 /// The names of the file, in the order in which Docker looks for them.
@@ -138,9 +141,38 @@ pub(super) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     if let Ok(root) = root {
         add_images(source, file, services_of(&root), draft);
     }
+    let parts = if draft.is_image() && source.has_current_plan() {
+        "databases and volumes"
+    } else {
+        "databases"
+    };
     draft.notice(format!(
-        "only the databases of {file} are used: `pm deploy --compose` runs all of its services"
+        "only the {parts} of {file} are used: `pm deploy --compose` runs all of its services"
     ));
+}
+
+/// The name of an image without its registry, its owner and its tag.
+fn product_of(image: &str) -> &str {
+    let name = image.rsplit('/').next().unwrap_or_default();
+    name.split([':', '@']).next().unwrap_or_default()
+}
+
+/// True if the file only runs the project's own published image, which lacks the changes in its source.
+pub(super) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
+    let Some((_, Ok(root))) = load(source) else {
+        return false;
+    };
+    let [service] = services_of(&root) else {
+        return false;
+    };
+    let image = service
+        .value
+        .get("image")
+        .and_then(Node::text)
+        .unwrap_or_default();
+    source.supports(Capability::Buildah)
+        && service.value.get("build").is_none()
+        && product_of(image).eq_ignore_ascii_case(name)
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
@@ -185,11 +217,7 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
             continue;
         };
         let (name, reason) = (&entry.key, format!("{file}:{}", entry.position.line));
-        let product = image
-            .rsplit('/')
-            .next()
-            .and_then(|name| name.split([':', '@']).next())
-            .unwrap_or_default();
+        let product = product_of(image);
         let Some(plugin) = Database::plugin_of(product) else {
             let text = format!("{reason}: `{name}` ({image}) does not run here");
             // The image of the project itself is replaced by its source.

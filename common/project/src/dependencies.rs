@@ -67,7 +67,7 @@ impl Dependencies {
     /// The same for a build by the project's `Dockerfile`, which may install optional packages too.
     pub(crate) fn python_of_dockerfile(source: &Source<'_>) -> Self {
         let extras = pattern!(r"install [^\n]*\.\[|--(all-)?(extras?|groups?)\b|--with\b");
-        if extras.is_match(&source.text("Dockerfile").unwrap_or_default()) {
+        if extras.is_match(&crate::docker::built_text(source)) {
             Self::of_python(source, str::to_owned)
         } else {
             Self::python(source)

@@ -85,6 +85,7 @@ fn missing_variables(failed: &Failed<'_>) -> Option<String> {
     let messages = pattern!(
         r#"(?x)
         raise\ KeyError\(key\)[^\n]*\n(?:[\ ^~]*\n)?KeyError:\ '(NAME)'
+        | (?:getenv|environ\.get)\(['"](NAME)['"]\)\.[^\n]*\n(?:[\ ^~]*\n)?AttributeError:\ 'NoneType'
         | Set\ the\ (NAME)\ environment\ variable
         | (NAME)\ not\ found\.\ Declare\ it
         | (?i:missing|required)\ (?i:required\ )?(?i:env|environment)\ var\w*:?\ ["'`]?(NAME)

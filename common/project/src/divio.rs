@@ -14,7 +14,7 @@ pub(super) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
     if !source.has(docker::FILE) || !MARKERS.iter().any(|file| source.has_anywhere(file)) {
         return None;
     }
-    let mut draft = crate::built_image::draft(name, source, &[]);
+    let mut draft = crate::built_image::draft_as_declared(name, source);
     draft
         .processes
         .first_mut()?

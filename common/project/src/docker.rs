@@ -17,7 +17,7 @@ use super::Source;
 use super::draft::{Draft, Language, Process, Program};
 use super::version::significant_part;
 use crate::draft::write::with_exec;
-use crate::pattern::pattern;
+use crate::pattern::{capture, pattern};
 
 pub(super) use command::with_port;
 use command::{shell, translate_run};
@@ -117,9 +117,28 @@ pub(super) fn is_portable(source: &Source<'_>) -> bool {
         && !is_for_development(source)
 }
 
+/// The path of the file to build as an image: the one that another platform's file names, or else the usual one.
+pub(crate) fn built_file(source: &Source<'_>) -> String {
+    let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
+    let texts = ["fly.toml", "render.yaml", "railway.json"]
+        .into_iter()
+        .filter_map(|file| source.text(file));
+    // With another context, the file is that of a part of the project.
+    let mut texts = texts.filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text));
+    let named = texts.find_map(|text| capture(key, &text).map(str::to_owned));
+    named
+        .filter(|path| source.has_current_plan() && source.has(path))
+        .unwrap_or_else(|| FILE.to_owned())
+}
+
+/// The text of that file; empty if there is none.
+pub(crate) fn built_text(source: &Source<'_>) -> String {
+    source.text(&built_file(source)).unwrap_or_default()
+}
+
 /// True if the file's command is a server for development.
 pub(super) fn is_for_development(source: &Source<'_>) -> bool {
-    let instructions = read(&source.text(FILE).unwrap_or_default());
+    let instructions = read(&built_text(source));
     let stage = instructions.rsplit(|one| one.name == "FROM").next();
     let servers = pattern!(
         r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b"
@@ -133,7 +152,7 @@ pub(super) fn is_for_development(source: &Source<'_>) -> bool {
 pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
     let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, String>::new());
     let mut stage = String::new();
-    for instruction in read(&source.text(FILE)?) {
+    for instruction in read(&built_text(source)) {
         let rest = expand(&instruction.rest, &known);
         match instruction.name.as_str() {
             "ARG" | "ENV" => known.extend(variables(&rest)),
@@ -149,6 +168,20 @@ pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
         }
     }
     absolute_path(stages.get(&stage)?)
+}
+
+/// The values of the variables that the image's last stage sets.
+pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
+    let instructions = read(&built_text(source));
+    let stage = instructions
+        .rsplit(|instruction| instruction.name == "FROM")
+        .next()
+        .unwrap_or_default();
+    let settings = stage.iter().filter(|instruction| instruction.name == "ENV");
+    settings
+        .flat_map(|instruction| variables(&instruction.rest))
+        .map(|(_, value)| value)
+        .collect()
 }
 
 /// Gives the stage of a `FROM` the value of the stage that it starts from, and returns its name.

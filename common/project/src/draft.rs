@@ -8,11 +8,12 @@ pub(crate) mod write;
 use std::collections::BTreeMap;
 
 use common::application::keep::KeptPath;
+use common::credentials::default_variables;
 use common::manifest::{runtime, variable_name};
 use common::secret::SecretFormat;
 use serde_json::Value;
 
-use super::{ComposeSettings, DetectedProject, Needs};
+use super::{ComposeSettings, DetectedProject, Existing, Needs, Unknown};
 use database::Database;
 
 /// The draft.
@@ -37,6 +38,8 @@ pub(super) struct Draft {
     pub(super) platform_file: Option<&'static str>,
     /// The absolute paths of the disks that it declares.
     pub(super) disks: Vec<String>,
+    /// The directory of a workspace's member, with a slash at its end; empty for a whole project.
+    pub(super) prefix: String,
     /// True if the needs were worked out for each member of a workspace.
     pub(super) has_members: bool,
     /// Commands that run once before a version becomes current.
@@ -234,6 +237,7 @@ impl Draft {
             declared_build: Vec::new(),
             platform_file: None,
             disks: Vec::new(),
+            prefix: String::new(),
             has_members: false,
             release: Vec::new(),
             processes: Vec::new(),
@@ -348,6 +352,16 @@ impl Draft {
         self.explain(place, format!("{conclusion}{GUESS}"));
     }
 
+    /// Changes the lines of the plan with a variable's guessed value.
+    pub(super) fn correct(&mut self, name: &str, value: &str) {
+        let start = format!("{name} is `");
+        for (_, conclusion) in &mut self.conclusions {
+            if conclusion.starts_with(&start) {
+                *conclusion = format!("{start}{value}`{GUESS}");
+            }
+        }
+    }
+
     /// Removes the value that other files gave a variable.
     pub(super) fn unset(&mut self, name: &str) {
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
@@ -390,6 +404,16 @@ impl Draft {
         }
     }
 
+    /// Leaves out the guessed paths that the application has turned out not to use, and records the others.
+    pub(super) fn check_guessed_paths(&mut self, existing: &Existing) {
+        self.keep
+            .retain(|(path, place)| !plan::is_guess(place) || !existing.has_replaced(path.path()));
+        let guessed = self.keep.iter().filter(|(_, place)| plan::is_guess(place));
+        self.needs
+            .guessed_paths
+            .extend(guessed.map(|(path, _)| path.path().display().to_string()));
+    }
+
     /// Sets a variable for all processes.
     pub(super) fn set(&mut self, name: &str, value: impl Into<String>) {
         self.env.insert(name.to_owned(), value.into());
@@ -407,9 +431,28 @@ impl Draft {
         self.processes.is_empty()
     }
 
+    /// Removes the questions for declared variables that have got a value since.
+    fn remove_provided(&mut self) {
+        let is_of_database = |name: &str| {
+            self.databases.iter().any(|database| {
+                database.env.contains_key(name)
+                    || default_variables(database.plugin).any(|usual| usual == name)
+            })
+        };
+        let Needs {
+            required,
+            generated,
+            ..
+        } = &mut self.needs;
+        required.retain(|name, _| {
+            !(is_of_database(name) || generated.contains_key(name) || self.env.contains_key(name))
+        });
+    }
+
     /// Writes the manifest.
     pub(super) fn finish(mut self) -> DetectedProject {
         database::finalize(&mut self);
+        self.remove_provided();
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
         let mut refused = Vec::new();
         for env in processes.chain([&mut self.env]) {
@@ -446,6 +489,16 @@ impl Draft {
             needs: self.needs,
         }
     }
+}
+
+/// Refuses types whose names differed only in case or underscores.
+pub(super) fn check_names(draft: &Draft) -> Result<(), Unknown> {
+    let mut types = draft.processes.iter().enumerate();
+    let equal = types.find_map(|(index, process)| {
+        let mut others = draft.processes.iter().take(index);
+        Some((others.find(|other| other.name == process.name)?, process))
+    });
+    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.reason, second.reason, first.name))))
 }
 
 /// Converts a name to one that is valid for an application.

@@ -20,6 +20,7 @@ mod values;
 mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
@@ -30,6 +31,7 @@ use crate::code::Code;
 use crate::dependencies::Dependencies;
 use crate::draft::{Draft, Process, Program};
 use crate::frameworks::{self, Used};
+use crate::pattern::pattern;
 use crate::python;
 
 /// The parts of an application that its project need not provide.
@@ -55,6 +57,18 @@ pub struct Existing {
     pub volumes: BTreeSet<String>,
 }
 
+impl Existing {
+    /// True if the application keeps another path with the same name, which it has turned out to use instead.
+    pub(crate) fn has_replaced(&self, guess: &Path) -> bool {
+        let kept = self.kept.iter().flatten().map(KeptPath::path);
+        let mut kept = kept.chain(self.volumes.iter().map(Path::new));
+        let is_same = |path: &Path| path.file_name() == guess.file_name();
+        !self.has_first_plan
+            && kept.clone().all(|path| !guess.starts_with(path))
+            && kept.any(is_same)
+    }
+}
+
 /// A type of an application's current release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExistingType {
@@ -66,7 +80,7 @@ pub struct ExistingType {
     pub shares_variables: bool,
 }
 
-/// The variables whose values cannot be in a manifest.
+/// The needs of a project that its manifest cannot express.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
     /// Secrets for which any random text will do, with its length.
@@ -76,6 +90,12 @@ pub struct Needs {
     pub required: BTreeMap<String, String>,
     /// True if the project mentions SQLite, and has no other database and no kept one.
     pub may_create_database: bool,
+    /// True if the project has templates for pages, so that it should have a first one.
+    pub has_pages: bool,
+    /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
+    pub guessed_paths: BTreeSet<String>,
+    /// The SQLite databases next to the code of an image. They can be kept, but a manifest cannot name them.
+    pub image_databases: Vec<KeptPath>,
 }
 
 /// A project, as all parts of this module see it.
@@ -110,6 +130,8 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
             CURRENT_PLAN
         },
     );
+    let layout = pattern!(r"^([\w-]+/){0,2}(templates|views)/(index|home)\.\w+$");
+    draft.needs.has_pages = source.paths.iter().any(|path| layout.is_match(path));
     if !draft.has_members {
         add_from_code(source, existing, draft);
     }
@@ -121,9 +143,12 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
 /// Adds the needs of a project in a language whose code is searched.
 fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     let is_site = |process: &Process| matches!(process.program, Program::Files(_));
-    let Some((language, packages)) =
-        language(source, draft).filter(|_| !draft.processes.iter().all(is_site))
-    else {
+    // A site needs nothing, unless it declares variables for its build.
+    let has_schema = source.has(variables::SCHEMA) && source.has_current_plan();
+    if draft.processes.iter().all(is_site) && !has_schema {
+        return;
+    }
+    let Some((language, packages)) = language(source, draft) else {
         return;
     };
     let mut survey = Survey {

@@ -16,6 +16,7 @@ use super::draft::{Draft, Program};
 use super::{Source, netlify};
 use crate::dependencies::Dependencies;
 use crate::frameworks::{self, Output, Used};
+use crate::members;
 use crate::pattern::{capture, pattern};
 
 pub(crate) const FILE: &str = "package.json";
@@ -33,6 +34,9 @@ const NEED_DEV_PACKAGES: [&str; 8] = [
     "run-p",
 ];
 
+/// The most subdirectories whose JavaScript is built for another language's project.
+const NESTED_MAX: usize = 2;
+
 /// Adds a Node.js project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let package = match package(source) {
@@ -47,6 +51,12 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let used = frameworks_of(source);
     add_own_build(source, draft, (&package, &used), &manager);
     if draft.has_no_processes() {
+        let has_scripts = ["start", "build"]
+            .iter()
+            .all(|name| script(&package, name).is_some());
+        if source.has_current_plan() && source.has("nx.json") && !has_scripts {
+            draft.refuse(format!("nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as `nx build web` and the command that runs its result"));
+        }
         add_start(source, draft, &package, &used);
     }
     add_cleanup(source, draft, (&package, &used), &manager);
@@ -305,6 +315,29 @@ pub(super) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
         }
         Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
         Some(Ok(_)) | None => {}
+    }
+}
+
+/// Adds the builds in subdirectories such as `frontend`. Their results may be committed, so a failure only warns.
+pub(super) fn add_nested_assets(source: &Source<'_>, draft: &mut Draft) {
+    let usual = pattern!(
+        r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$"
+    );
+    let has_own = package(source)
+        .and_then(Result::ok)
+        .is_some_and(|own| script(&own, "build").is_some());
+    let files = source
+        .paths
+        .iter()
+        .filter(|path| !has_own && usual.is_match(path) && !path.starts_with("docs/"));
+    let directories = files.filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'));
+    for directory in directories
+        .filter(|directory| !members::is_aside(directory))
+        .take(NESTED_MAX)
+    {
+        let mut own = Draft::new(&draft.name);
+        members::within(source, directory, |source| add_assets(source, &mut own));
+        draft.add_optional_build(directory, own);
     }
 }
 

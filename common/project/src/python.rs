@@ -2,6 +2,7 @@
 
 mod server;
 mod wheels;
+mod workspace;
 
 use common::launch::quoted;
 use common::manifest::runtime;
@@ -12,6 +13,8 @@ use super::{Source, node, toml_text};
 use crate::dependencies::{Dependencies, Dependency, included, requirements_file};
 
 pub(super) use server::flask_application;
+use workspace::Workspace;
+pub(super) use workspace::is_member;
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PYTHON,
@@ -48,7 +51,10 @@ const PDM: (&str, &str) = (
 
 /// Adds a Python project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    if !is_project(source) {
+    let is_other_member = source
+        .member
+        .is_some_and(|member| !is_member(source.paths, source.read, member));
+    if !is_project(source) || is_other_member {
         return false;
     }
     let packages = packages(source);
@@ -58,10 +64,33 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         wheels::fit(source, &Dependencies::python(source), draft);
     }
     draft.set("PYTHONUNBUFFERED", "1");
-    let server = draft
-        .has_no_processes()
+    let is_open = draft.has_no_processes();
+    let server = (is_open && source.member.is_none())
         .then(|| server::find(source))
         .flatten();
+    // `uv init` leaves a `main.py` at the top.
+    let has_own_server = server
+        .as_ref()
+        .is_some_and(|server| !server.package.is_empty());
+    let may_have_members =
+        source.member.is_some() || is_open && !has_own_server && source.has_current_plan();
+    if let Some(workspace) = may_have_members.then(|| Workspace::find(source)).flatten() {
+        let mut commands = format!(
+            "python -m venv .venv && {} --all-packages --python .venv",
+            PACKAGES[0].1
+        );
+        for package in workspace
+            .servers
+            .iter()
+            .filter(|package| !package.is_empty())
+        {
+            commands = format!("{commands} && .venv/bin/pip install {package}");
+        }
+        draft.prepare(commands, "uv.lock");
+        draft.set("VIRTUAL_ENV", "/app/.venv");
+        workspace.add(source, draft);
+        return true;
+    }
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
@@ -79,6 +108,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     if source.has_current_plan() {
         node::add_assets(source, draft);
+        node::add_nested_assets(source, draft);
     }
     draft.build_as_declared();
     let is_django =
@@ -87,6 +117,18 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let migrate = "python manage.py migrate --noinput";
         draft.release.push(Command::new(migrate, "manage.py"));
     }
+    add_django_steps(source, draft);
+    if source.has("bin/post_compile") {
+        draft.prepare("bash bin/post_compile", "bin/post_compile");
+    }
+    if let Some(server) = server {
+        draft.serve(Program::Shell(server.command), &server.reason);
+    }
+    true
+}
+
+/// Adds the build steps and the notices that Django's settings call for.
+fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
     if let Some(path) = settings_with(source, "\"DYNO\"") {
         draft.notice(format!(
             "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to HTTPS, run `pm env set APP DYNO=web.1`"
@@ -113,13 +155,6 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         // These may be settings that production does not use.
         draft.script("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path, "`python manage.py compress`");
     }
-    if source.has("bin/post_compile") {
-        draft.prepare("bash bin/post_compile", "bin/post_compile");
-    }
-    if let Some(server) = server {
-        draft.serve(Program::Shell(server.command), &server.reason);
-    }
-    true
 }
 
 /// True if the project has files that only Python projects have.

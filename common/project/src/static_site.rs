@@ -4,7 +4,7 @@ use common::manifest::runtime;
 
 use super::draft::{Draft, Language, Program};
 use super::version::{declared, toolchain};
-use super::{SITES, Source, node, toml_text};
+use super::{Source, node, toml_text};
 use crate::netlify::{NETLIFY, publish_dir};
 
 const MKDOCS: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
@@ -14,6 +14,9 @@ const HUGO: [&str; 4] = [
     "hugo.json",
     "config/_default/hugo.toml",
 ];
+
+/// The alternative to the configuration of a web server.
+pub(super) const SITES: &str = "use `_redirects` and `_headers` for the special rules of a site";
 
 /// Adds a Hugo site, which may also have the files of Go and Node.js; returns false for other projects.
 pub(super) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {

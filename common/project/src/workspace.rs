@@ -4,20 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::manifest::parse_foreign;
-use regex::Regex;
 use serde_json::Value;
 
-use crate::draft::{Draft, Process, Program, WEB, label};
+use crate::draft::{Draft, Process, Program, label};
 use crate::frameworks::is_for_development;
+use crate::members::{self, Patterns, within};
 use crate::node::{
     FILE, PackageManager, add_manager, add_own_build, add_runtime, add_start, frameworks_of, script,
 };
 use crate::pattern::pattern;
-use crate::{Source, needs};
+use crate::{Source, needs, python};
 
 const PNPM: &str = "pnpm-workspace.yaml";
-/// The most applications that run together. More are rarely meant for one deployment.
-const APPLICATIONS_MAX: usize = 8;
 
 /// A project in a workspace.
 struct Member {
@@ -61,7 +59,8 @@ pub fn needs_workspace(
             || version == "*" && all.contains_key(name)
     };
     let member = all.values().find(|member| member.directory == directory);
-    member.is_some_and(|member| dependencies(&member.package).any(is_local))
+    (member.is_some_and(|member| dependencies(&member.package).any(is_local))
+        || python::is_member(paths, read, directory))
         && !paths.contains(&format!("{directory}/{}", crate::docker::FILE))
 }
 
@@ -126,24 +125,11 @@ impl Workspace {
         manager: &PackageManager,
         draft: &mut Draft,
     ) {
-        if self.applications.len() > APPLICATIONS_MAX {
-            let first = self.applications.first().map_or("", String::as_str);
-            return draft.refuse(format!("the workspace has more than {APPLICATIONS_MAX} applications: deploy each on its own, as in `pm deploy {first}`"));
-        }
-        if let Some(directory) = source.member {
-            draft.explain(
-                FILE,
-                format!("the whole workspace is uploaded, because {directory} needs it"),
-            );
-        }
         for member in &self.members {
-            let name = self.applications.contains(&member.directory).then(|| {
-                if source.member.is_some() {
-                    WEB
-                } else {
-                    member.name()
-                }
-            });
+            let name = self
+                .applications
+                .contains(&member.directory)
+                .then(|| members::type_name(source, &member.directory));
             let own = within(source, &member.directory, |source| {
                 member.draft(source, name, manager, draft)
             });
@@ -154,15 +140,7 @@ impl Workspace {
         {
             draft.prepare(manager.command("run build"), FILE);
         }
-        // Release commands run in the runtime of the first type, and a site has none.
-        draft.processes.sort_by_key(|process| {
-            (
-                matches!(process.program, Program::Files(_)),
-                process.name != WEB,
-                process.is_worker,
-            )
-        });
-        draft.has_members = true;
+        members::finish(source, FILE, &self.applications, draft);
     }
 }
 
@@ -173,10 +151,6 @@ impl Member {
 
     /// True if it has a server or a site. `used` has the packages on which any member depends.
     fn is_application(&self, source: &Source<'_>, used: &BTreeSet<&str>) -> bool {
-        let is_aside = pattern!(
-            r"(?i)(^|/)(examples?|demos?|e2e|tests?|playground|storybook|templates?|tooling)(/|$)"
-        )
-        .is_match(&self.directory);
         let is_for_devices = dependencies(&self.package)
             .any(|(name, _)| ["react-native", "electron"].contains(&name.as_str()));
         let has_start = script(&self.package, "start")
@@ -200,7 +174,7 @@ impl Member {
                 !draft.has_no_processes() && (is_among_applications || has_framework && !is_library)
             })
         };
-        !is_aside
+        !members::is_aside(&self.directory)
             && !is_for_devices
             && (has_start && (is_among_applications || !is_library) || has_output())
     }
@@ -238,9 +212,7 @@ impl Member {
         needs::add(source, &mut draft);
         for process in &mut draft.processes {
             process.name = label(name);
-            process.is_worker =
-                pattern!(r"(?i)(^|[-_])(workers?|queue|jobs?|cron|consumer|scheduler|bot)($|[-_])")
-                    .is_match(self.name());
+            process.is_worker = members::is_worker(self.name());
         }
         draft
     }
@@ -257,7 +229,7 @@ fn take_with_dependencies(name: &str, all: &mut Members, ordered: &mut Vec<Membe
 }
 
 fn members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Members {
-    let patterns = Patterns::read(read);
+    let patterns = patterns(read);
     let directories = paths
         .iter()
         .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
@@ -292,76 +264,23 @@ fn dependencies(package: &Value) -> impl Iterator<Item = (&String, &Value)> {
         .flatten()
 }
 
-/// Calls `work` with the files of a member. It also sees the workspace's example of variables, unless it has its own.
-fn within<T>(source: &Source<'_>, directory: &str, work: impl FnOnce(&Source<'_>) -> T) -> T {
-    const EXAMPLE: &str = ".env.example";
-    let prefix = format!("{directory}/");
-    let own = source
-        .paths
-        .range(prefix.clone()..)
-        .map_while(|path| path.strip_prefix(&prefix));
-    let mut paths: BTreeSet<String> = own.map(str::to_owned).collect();
-    let is_shared = source.has(EXAMPLE) && paths.insert(EXAMPLE.to_owned());
-    work(&Source {
-        paths: &paths,
-        read: &|path| {
-            (source.read)(&if is_shared && path == EXAMPLE {
-                path.to_owned()
-            } else {
-                format!("{prefix}{path}")
-            })
-        },
-        has_entries: &|path| (source.has_entries)(&format!("{prefix}{path}")),
-        ..*source
-    })
-}
-
-/// The patterns for the directories of members.
-struct Patterns {
-    included: Vec<Regex>,
-    excluded: Vec<Regex>,
-}
-
-impl Patterns {
-    fn read(read: &dyn Fn(&str) -> Option<String>) -> Self {
-        let package = parse(read(FILE));
-        let listed = package
-            .pointer("/workspaces/packages")
-            .or_else(|| package.get("workspaces"));
-        let listed = listed
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str);
-        let pnpm = read(PNPM).and_then(|text| parse_foreign(&text).ok());
-        let of_pnpm = pnpm
-            .iter()
-            .flat_map(|(root, _)| root.one_or_more("packages"))
-            .filter_map(|node| node.text());
-        let (excluded, included): (Vec<&str>, Vec<&str>) = listed
-            .chain(of_pnpm)
-            .partition(|glob| glob.starts_with('!'));
-        let compile = |glob: &str| {
-            let glob = regex::escape(
-                glob.trim_start_matches('!')
-                    .trim_start_matches("./")
-                    .trim_end_matches('/'),
-            );
-            let glob = glob
-                .replace(r"\*\*/", "(.+/)?")
-                .replace(r"/\*\*", "(/.+)?")
-                .replace(r"\*\*", ".+")
-                .replace(r"\*", "[^/]*");
-            Regex::new(&format!("^{glob}$")).ok()
-        };
-        Self {
-            included: included.into_iter().filter_map(compile).collect(),
-            excluded: excluded.into_iter().filter_map(compile).collect(),
-        }
-    }
-
-    fn matches(&self, directory: &str) -> bool {
-        let matches = |pattern: &Regex| pattern.is_match(directory);
-        self.included.iter().any(matches) && !self.excluded.iter().any(matches)
-    }
+fn patterns(read: &dyn Fn(&str) -> Option<String>) -> Patterns {
+    let package = parse(read(FILE));
+    let listed = package
+        .pointer("/workspaces/packages")
+        .or_else(|| package.get("workspaces"));
+    let listed = listed
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    let pnpm = read(PNPM).and_then(|text| parse_foreign(&text).ok());
+    let of_pnpm = pnpm
+        .iter()
+        .flat_map(|(root, _)| root.one_or_more("packages"))
+        .filter_map(|node| node.text());
+    let (excluded, included): (Vec<&str>, Vec<&str>) = listed
+        .chain(of_pnpm)
+        .partition(|glob| glob.starts_with('!'));
+    Patterns::new(&included, &excluded)
 }

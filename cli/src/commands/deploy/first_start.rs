@@ -32,7 +32,7 @@ pub(super) async fn retry_on_own_port(
         return Err(error);
     };
     let (view, action) = (connection.application(name).await?, &error.action);
-    let types = view
+    let mut types = view
         .versions
         .first()
         .into_iter()
@@ -40,11 +40,21 @@ pub(super) async fn retry_on_own_port(
     // In an own network, nothing else can have taken the port.
     if types
         .clone()
-        .any(|one| one.port.is_some() || one.image.is_some())
+        .any(|spec| spec.port.is_some() || spec.image.is_some())
     {
         return Err(error);
     }
+    let instance = error.failure.as_ref().and_then(|failure| failure.instance);
+    let running = types.find(|spec| spec.instances.iter().any(|view| Some(view.id) == instance));
+    let gone = view.gone.iter().find(|gone| Some(gone.id) == instance);
+    let failed = running
+        .map(|spec| &spec.name)
+        .or_else(|| gone.map(|gone| &gone.instance_type));
+    let option = failed
+        .filter(|name| name.as_str() != "web")
+        .map(|name| format!(" --type {name}"));
     let request = SetRequest {
+        instance_type: failed.cloned(),
         values: [("port".to_owned(), Some(port.to_string()))].into(),
         ..SetRequest::default()
     };
@@ -57,8 +67,8 @@ pub(super) async fn retry_on_own_port(
         return Err(error);
     }
     connection.inform(&format!(
-        "notice: the application chooses its address itself, so it gets a network of its own, with port {port}; `pm set {} --unset port` undoes this",
-        typed_application(&view)
+        "notice: the application chooses its address itself, so it gets a network of its own, with port {port}; `pm set {}{} --unset port` undoes this",
+        typed_application(&view), option.unwrap_or_default()
     ));
     let started = connection.change(&RESTART, view.id, &(), action).await?;
     let mut view = follow(connection, started.job, action).await?;

@@ -150,7 +150,7 @@ async fn update(
     for started in &when_idle(connection, &name, send).await?.jobs {
         let deployment = StartedDeployment {
             is_recognized: false,
-            database_watch: None,
+            needs: None,
             application: &name,
             started,
             before: Some(before),

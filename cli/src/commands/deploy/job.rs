@@ -1,15 +1,14 @@
 //! Follows a deployment that has started, and checks its result.
 
-use std::time::Duration;
-
 use common::api::{ApplicationView, JobStarted};
 use common::application::{image, keep};
 use common::id::ApplicationName;
 use common::plan::PlanItem;
 use common::suggestions::{SERVICES_KEY, SETTINGS_KEY};
 use common::workspace::HOSTNAMES_KEY;
+use project::Needs;
 
-use super::{DeployArguments, DeployOutput, first_start, new_databases, requests, visit};
+use super::{DeployArguments, DeployOutput, first_data, first_start, requests, visit};
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::CommandResult;
@@ -33,8 +32,8 @@ pub(super) struct StartedDeployment<'a> {
     pub(super) before: Option<&'a ApplicationView>,
     /// True if its manifest was concluded from the project.
     pub(super) is_recognized: bool,
-    /// The time to wait for the SQLite databases of its first start; none if they are not kept automatically.
-    pub(super) database_watch: Option<Duration>,
+    /// The needs of its project, if its first start decides what is kept.
+    pub(super) needs: Option<&'a Needs>,
 }
 
 impl StartedDeployment<'_> {
@@ -114,16 +113,23 @@ impl StartedDeployment<'_> {
         if !self.is_recognized {
             return Vec::new();
         }
-        let mut warnings = visit::check(connection, self.application, urls).await;
+        let mut warnings = visit::check(connection, self.application, urls, self.needs).await;
         if self.before.is_none_or(|before| before.current.is_none()) {
             warnings.extend(visit::check_debug_mode(urls).await);
             warnings.dedup();
-            if let Some(timeout) = self.database_watch
-                && let Err(error) =
-                    new_databases::keep_created(connection, self.application, timeout).await
+        }
+        if let Some(needs) = self.needs {
+            // Keeping starts new instances, which may not have connected yet.
+            match first_data::unused_databases(connection, self.application).await {
+                Ok(unused) => warnings.extend(unused),
+                Err(error) => {
+                    warnings.push(format!("could not check its databases: {}", error.reason))
+                }
+            }
+            if let Err(error) = first_data::keep_created(connection, self.application, needs).await
             {
                 warnings.push(format!(
-                    "could not keep its SQLite database, which the next deployment replaces: {}",
+                    "could not keep its data, which the next deployment replaces: {}",
                     error.reason
                 ));
             }

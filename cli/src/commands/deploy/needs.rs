@@ -83,7 +83,7 @@ pub(super) async fn existing(
 }
 
 /// All variables of an application.
-async fn settings(
+pub(super) async fn settings(
     connection: &Connection,
     view: &ApplicationView,
     action: &str,

@@ -21,7 +21,7 @@ pub(crate) struct DeployOutput {
     pub(crate) notices: Vec<Notice>,
     /// Warnings about files that were left out of the package, or included by mistake.
     pub(crate) package_notices: Vec<String>,
-    /// What a visitor of the first page does not get.
+    /// Warnings about the first page, and about the application's data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
     /// The commit that was already current; `None` if something was deployed.

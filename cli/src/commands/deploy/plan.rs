@@ -1,8 +1,6 @@
 //! The plan of a deployment: the manifest for this cluster, what was concluded on the way, and the settings that go with
 //! it. Making it changes nothing.
 
-use std::time::Duration;
-
 use common::api::applications::{ProjectFacts, SuggestedService};
 use common::api::cluster::PROTOCOL;
 use common::api::settings::SettingChange;
@@ -12,9 +10,8 @@ use common::origin::Origin;
 use common::plan::PlanItem;
 use common::protocol::Feature;
 use common::suggestions::{CURRENT_PLAN, PLAN};
-use project::without_suggestions;
+use project::{Needs, without_suggestions};
 
-use super::new_databases;
 use super::package::Package;
 use super::recognition::{ClusterSupport, fit_runtimes};
 use super::{Deployment, Skip, needs, settings};
@@ -62,7 +59,12 @@ impl Plan {
         let manifest = fit_runtimes(connection, arguments, manifest, support).await?;
         // It does not exist before its first deployment.
         let before = connection.application(&name).await.ok();
-        let items = items_of(connection, &manifest, before.as_ref());
+        let mut items = items_of(connection, &manifest, before.as_ref());
+        if support == ClusterSupport::Older {
+            items.extend(manifest.needs.image_databases.iter().map(|path| {
+                PlanItem::warning(format!("`{path}` is lost at each deployment until the cluster is upgraded: `pm deploy --translate` keeps it"))
+            }));
+        }
         if manifest.is_recognized() {
             connection.inform("no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):");
         }
@@ -96,8 +98,8 @@ impl Plan {
         &self.manifest.checked.spec.application
     }
 
-    /// The time to wait for the SQLite databases of a first start; none unless they are kept automatically.
-    pub(super) fn database_watch(&self) -> Option<Duration> {
+    /// The needs of the project, if its first start decides what is kept.
+    pub(super) fn needs_to_observe(&self) -> Option<&Needs> {
         let mut types = self.manifest.checked.spec.instance_types.iter();
         let is_current =
             types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN));
@@ -105,12 +107,7 @@ impl Plan {
             .before
             .as_ref()
             .is_none_or(|before| before.current.is_none());
-        let timeout = if self.manifest.needs.may_create_database {
-            new_databases::WATCH
-        } else {
-            Duration::ZERO
-        };
-        (is_current && is_first && self.manifest.is_recognized()).then_some(timeout)
+        (is_current && is_first && self.manifest.is_recognized()).then_some(&self.manifest.needs)
     }
 
     /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
@@ -147,6 +144,9 @@ impl Plan {
             request.suggested_services = databases.map(SuggestedService::from).collect();
         }
         if self.support == ClusterSupport::Current {
+            request
+                .suggested_keep
+                .extend(manifest.needs.image_databases.iter().cloned());
             let of_package = package.notices.iter().map(PlanItem::notice);
             request.project = ProjectFacts {
                 plan: self.items.iter().cloned().chain(of_package).collect(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::id::ApplicationName;
 use futures_util::future::join_all;
+use project::Needs;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode, Url};
@@ -47,6 +48,7 @@ pub(super) async fn check(
     connection: &Connection,
     name: &ApplicationName,
     urls: &[String],
+    needs: Option<&Needs>,
 ) -> Vec<String> {
     let Some(visitor) = Visitor::new(urls) else {
         return Vec::new();
@@ -70,6 +72,8 @@ pub(super) async fn check(
     let mut warnings = Vec::new();
     if status.is_success() {
         warnings.extend(visitor.missing_files(&url, &text).await);
+    } else if status == StatusCode::NOT_FOUND && needs.is_some_and(|needs| needs.has_pages) {
+        warnings.push(format!("{first} responds with {status}, although the project has pages: if it needs another command, name that in a Procfile"));
     } else if let Some(advice) = advice(connection, name, (status, &text)).await {
         warnings.push(format!("{first} responds with {status}: {advice}"));
     }

@@ -13,8 +13,9 @@ use common::application::image::interpolation::names;
 use common::manifest::tree::Node;
 use common::secret::Secret;
 
+use super::super::draft::check_names;
 use super::super::draft::{Draft, Program};
-use super::super::{Existing, Source, Unknown, check_names};
+use super::super::{Existing, Source, Unknown};
 use super::databases::Replacements;
 use super::document::Document;
 use super::mounts::{inline_template, warn_nested};

@@ -1,6 +1,7 @@
 //! Joins the draft of a workspace's member with that of the whole workspace.
 
 use common::launch::quoted;
+use serde_json::Value;
 
 use super::{Command, Draft, Program};
 use crate::draft::write::with_exec;
@@ -9,6 +10,34 @@ use crate::draft::write::with_exec;
 pub(super) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
 
 impl Draft {
+    /// Adds the tools and the build of a directory. If that fails, the rest of the build continues.
+    pub(crate) fn add_optional_build(&mut self, directory: &str, part: Self) {
+        for (name, mut tool) in part.tools {
+            tool.reason = format!("{directory}/{}", tool.reason);
+            self.tools.entry(name).or_insert(tool);
+        }
+        let steps: Vec<String> = part
+            .prepare
+            .iter()
+            .map(|command| format!("{{ {}\n}}", command.text))
+            .collect();
+        if !steps.is_empty() {
+            let warning = quoted(&format!(
+                "could not build {directory}: pages may lack style sheets or scripts"
+            ));
+            let text = format!(
+                "(cd ./{} && {}) || echo {warning}",
+                quoted(directory),
+                steps.join(" && ")
+            );
+            self.script(
+                text,
+                &format!("{directory}/package.json"),
+                "its script `build`",
+            );
+        }
+    }
+
     /// Adds the draft of the member in a directory.
     pub(crate) fn add_member(&mut self, directory: &str, member: Self) {
         let below = |path: &str| format!("{directory}/{path}");
@@ -31,6 +60,13 @@ impl Draft {
                 Program::Shell(command) => {
                     *command = format!("{OWN_PROGRAMS}{}", with_exec(command));
                     process.keys.insert("directory", directory.into());
+                    let served = process
+                        .keys
+                        .get_mut("static")
+                        .and_then(Value::as_object_mut);
+                    for root in served.into_iter().flat_map(|served| served.values_mut()) {
+                        *root = below(root.as_str().unwrap_or_default()).into();
+                    }
                 }
                 Program::Files(root) | Program::Pages(root) => *root = below(root),
                 Program::Image(_) => {}

@@ -127,10 +127,14 @@ impl Process {
     }
 }
 
-/// The line for a kept path. One from a line of code is a guess, unlike one from a whole file or another platform's.
+/// True for a line of code, which only suggests a path, unlike a whole file or another platform's.
+pub(crate) fn is_guess(place: &str) -> bool {
+    pattern!(r"\.([cm]?[jt]sx?|py|rb|php):\d+$").is_match(place)
+}
+
+/// The line for a kept path.
 fn describe_kept(path: &KeptPath, place: &str) -> String {
-    let is_guess = pattern!(r"\.([cm]?[jt]sx?|py|rb|php):\d+$").is_match(place);
-    let ending = if is_guess { GUESS } else { "" };
+    let ending = if is_guess(place) { GUESS } else { "" };
     format!("the application stores data in `{path}`{ending}")
 }
 

@@ -18,6 +18,9 @@ const ALL_ADDRESSES: (&str, &str) = ("HOST", "0.0.0.0");
 /// Puts SvelteKit's adapter for Node.js in the place of the one for another platform, in the build only.
 const SVELTE_ADAPTER: &str = r#"npm install --prefix .adapter --legacy-peer-deps @sveltejs/adapter-node@$(node -p "({1: 1, 2: 5})[parseInt(require('./node_modules/@sveltejs/kit/package.json').version)] || 'latest'"); for one in node_modules/@sveltejs/adapter-*; do rm -r "$one" && ln -s ../../.adapter/node_modules/@sveltejs/adapter-node "$one"; done"#;
 
+/// Makes the drivers with native code ordinary dependencies. SvelteKit's adapter bundles the others, which breaks them.
+const SVELTE_DRIVERS: &str = r#"node -e "const own = require('./package.json'); for (const name of ['@libsql/client', 'better-sqlite3']) if (own.devDependencies?.[name]) { (own.dependencies ??= {})[name] = own.devDependencies[name]; delete own.devDependencies[name] }; require('fs').writeFileSync('package.json', JSON.stringify(own, null, 2))""#;
+
 /// Creates the tables that are missing, as `db.create_all()` does below `if __name__ == "__main__"`.
 const FLASK_TABLES: &str = r#"python -c "import flask.cli as cli; app = cli.ScriptInfo().load_app(); app.app_context().push(); db = app.extensions['sqlalchemy']; getattr(db, 'db', db).create_all()""#;
 
@@ -97,6 +100,7 @@ pub(super) const NODE: &[Framework] = &[
     Framework { name: "adapter-node instead of its own adapter",
         signs: &[Package("@sveltejs/kit"), Text(r"^(svelte|vite)\.config\.", r#"(?m)^import .*['"]@sveltejs/adapter-(auto|vercel|netlify)"#)],
         setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
+    Framework { name: "SvelteKit", signs: &[Current, Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")], setup: Some(SVELTE_DRIVERS), ..DEFAULT },
     Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
         output: Some(Server("node .output/server/index.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
     Framework { name: "Next.js", signs: &[Current, Package("next"), Text(r"^next\.config\.", NEXT_EXPORT), NoText(r"^next\.config\.", CONDITIONAL_OUTPUT)], replaces: Some("next start"),
@@ -118,6 +122,8 @@ pub(super) const NODE: &[Framework] = &[
     Framework { name: "AdonisJS", signs: &[Current, Package("@adonisjs/core"), Path(r"^bin/server\.ts$")], finish: Some("mkdir -p build/tmp"),
         output: Some(Server("node build/bin/server.js")), replaces: Some("node bin/server.js"),
         variables: &[ALL_ADDRESSES], secrets: &[("APP_KEY", 32)], ..DEFAULT },
+    Framework { name: "Strapi", signs: &[Current, Package("@strapi/strapi")], keep: &["public/uploads"],
+        secrets: &[("APP_KEYS", SECRET_LENGTH), ("API_TOKEN_SALT", SECRET_LENGTH), ("TRANSFER_TOKEN_SALT", SECRET_LENGTH), ("ENCRYPTION_KEY", SECRET_LENGTH)], ..DEFAULT },
     Framework { name: "Lucid", signs: &[Current, Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
         migration: migration("PORT=3333 node build/ace.js migration:run --force", r"migration:run.*--force"), ..DEFAULT },
     Framework { name: "Expo", signs: &[Current, Package("expo"), Package("react-native-web")], replaces: Some("expo start"),
@@ -136,6 +142,8 @@ pub(super) const NODE: &[Framework] = &[
     Framework { name: "React", signs: &[Package("react-scripts")], development: &["react-scripts start"], output: Some(SinglePage("build", "static")), ..DEFAULT },
     Framework { name: "Vue", signs: &[Package("@vue/cli-service")], development: &["vue-cli-service serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
     Framework { name: "Angular", signs: &[Package("@angular/cli")], development: &["ng serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+    Framework { name: "Angular", signs: &[Current, Package("@angular/ssr")], variables: &[("NG_ALLOWED_HOSTS", "${{app.hostname}}"),
+        ("NG_TRUST_PROXY_HEADERS", "x-forwarded-host,x-forwarded-port,x-forwarded-proto,x-forwarded-for")], ..DEFAULT },
     Framework { name: "Vite", signs: &[Package("vite")], development: &["vite"], output: Some(SinglePage("dist", "assets")), ..DEFAULT },
     Framework { name: "Parcel", signs: &[Package("parcel")], development: &["parcel"], output: Some(SinglePage("dist", "")), ..DEFAULT },
 

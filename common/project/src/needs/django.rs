@@ -126,6 +126,7 @@ impl Settings {
                 .trim_end_matches("/__init__")
         );
         let text = WRAPPER
+            .replace("~/", &format!("~/{}", draft.prefix))
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
         let text = if survey.source.has_current_plan() {

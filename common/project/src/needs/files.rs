@@ -4,9 +4,9 @@ use common::launch::quoted;
 
 use super::Survey;
 use super::databases::Storage;
-use super::variables::Variables;
+use super::variables::{Variable, Variables};
 use crate::code::{File, Match, expression};
-use crate::draft::{Draft, Program};
+use crate::draft::Draft;
 use crate::keep::is_database;
 use crate::pattern::{capture, pattern};
 
@@ -19,9 +19,9 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
     }
     add_sqlite(survey, variables, draft);
     let kept = survey.existing.kept.as_deref().unwrap_or_default();
-    draft.keep.retain(|(path, _)| {
-        storage == Storage::Files || !is_database(&path.to_string()) || path.is_in(kept)
-    });
+    draft
+        .keep
+        .retain(|(path, _)| storage == Storage::Files || !path.is_database() || path.is_in(kept));
     let uploads = pattern!(
         r#"(?:\bdest(?:ination)?: *|\b(?:cb|callback)\(null, *|(?i:\b\w*uploads?_?(?:folder|dir|directory|path|root|dest))['"\]]*(?:: *\w+)? *= *)"#
     );
@@ -51,15 +51,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
 pub(super) fn has_unknown_sqlite(survey: &Survey<'_>, draft: &Draft) -> bool {
     let is_used = survey.packages.has("better-sqlite3|sqlite3|@libsql/client")
         || survey.code.find(pattern!(r"(?i)sqlite|libsql")).is_some();
-    let has_volumes = draft.processes.iter().any(
-        |process| matches!(&process.program, Program::Image(keys) if keys.contains_key("volumes")),
-    );
-    is_used
-        && !has_volumes
-        && !draft
-            .keep
-            .iter()
-            .any(|(path, _)| is_database(&path.to_string()))
+    is_used && draft.disks.is_empty() && !draft.keep.iter().any(|(path, _)| path.is_database())
 }
 
 /// True if a path is the argument of a function that may put it into any directory, such as `tmpPath("db.sqlite3")`.
@@ -79,7 +71,13 @@ fn has_unknown_base(found: &Match<'_>) -> bool {
 pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let names = pattern!(r"^(SQLALCHEMY_)?(DATABASE|DB|SQLITE)_(UR[IL]|PATH|FILE(_?NAME)?)$");
     let has = |packages| survey.packages.has(packages);
-    for (name, variable) in variables.iter().filter(|(name, _)| names.is_match(name)) {
+    let named = variables.iter().filter(|(name, _)| names.is_match(name));
+    let has_default =
+        |(_, variable): (_, &Variable)| variable.default.as_deref().is_some_and(is_database);
+    if survey.source.has_current_plan() && named.clone().any(has_default) {
+        return;
+    }
+    for (name, variable) in named {
         let is_open = !variable.line.is_empty()
             && variable.default.as_ref().is_none_or(String::is_empty)
             && !draft.has_variable(name)
@@ -144,9 +142,7 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     }
     // These replace what the settings of a few frameworks suggest at first sight.
     if !paths.is_empty() {
-        draft
-            .keep
-            .retain(|(path, _)| !is_database(&path.to_string()));
+        draft.keep.retain(|(path, _)| !path.is_database());
     }
     for (path, place) in paths.into_iter().filter(|(path, _)| is_database(path)) {
         draft.keep(&path, &place);

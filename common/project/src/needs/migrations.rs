@@ -91,7 +91,7 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
         .iter()
         .filter_map(|process| match &process.program {
             Program::Shell(command) => Some(command.clone()),
-            Program::Image(_) => survey.source.text(crate::docker::FILE),
+            Program::Image(_) => Some(crate::docker::built_text(survey.source)),
             Program::Files(_) | Program::Pages(_) => None,
         });
     let mut commands: Vec<String> = own.collect();

@@ -158,14 +158,21 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         Some(listed("${{app.hostname}}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name)
     {
+        let needs_origin =
+            name.contains("CORS") && variable.is_required && survey.source.has_current_plan();
         let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name)
+            && !needs_origin
             || (variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF"));
         let path = capture(local, sample)
             .or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
         // Vite has its own `BASE_URL`, and SvelteKit does better with the router's headers.
         let is_builtin = variable.line.contains("import.meta.env.BASE_URL")
             || (name == "ORIGIN" && variable.line.is_empty());
-        (!is_builtin).then(|| listed(&format!("{URL}{}", path.trim_end_matches('/'))))
+        // With an empty default, it is the path below which the application is served.
+        let is_prefix = is_vague
+            && survey.source.has_current_plan()
+            && pattern!(r#"(\|\||\?\?|,| or) *(''|"")"#).is_match(&variable.line);
+        (!is_builtin && !is_prefix).then(|| listed(&format!("{URL}{}", path.trim_end_matches('/'))))
     } else if pattern!(r"^((APP|SERVER|HTTP|FLASK|FLASK_RUN)_)?HOST$").is_match(name) {
         ["localhost", "127.0.0.1"]
             .contains(&sample)

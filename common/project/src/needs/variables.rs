@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use common::manifest::{runtime, variable_name};
 
 use super::Survey;
+use crate::app_json;
 use crate::code::{File, Match, expression, literals};
 use crate::pattern::{capture, pattern};
+
+/// The file in which Varlock declares variables.
+pub(super) const SCHEMA: &str = ".env.schema";
 
 /// The most variables that are considered. Large applications have a few hundred.
 const VARIABLES_MAX: usize = 1000;
@@ -56,6 +60,9 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
             }
         }
     }
+    if survey.source.has_current_plan() {
+        add_declared(survey, &mut all);
+    }
     // A `.env` that git does not ignore is deployed, and the application's library for such files loads it.
     let ignored =
         [".gitignore", ".pmignore"].map(|file| survey.source.text(file).unwrap_or_default());
@@ -67,6 +74,29 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
         }
     }
     all
+}
+
+/// Adds the variables of `app.json` and of Varlock's schema, which the code may read with a helper.
+fn add_declared(survey: &Survey<'_>, all: &mut Variables) {
+    let addresses = pattern!(r"(DATABASE|DB|REDIS)_UR[IL]$");
+    for (name, place) in app_json::variables(survey.source) {
+        if addresses.is_match(&name)
+            && let Some(variable) = entry(all, &name, || place)
+            && variable.line.is_empty()
+        {
+            variable.line = name;
+        }
+    }
+    let schema = survey.source.text(SCHEMA).unwrap_or_default();
+    let are_required = schema.contains("@defaultRequired=true") && !schema.contains("@optional");
+    for (place, name, value) in read_file(survey, SCHEMA) {
+        if value.is_empty()
+            && let Some(variable) = entry(all, &name, || place)
+        {
+            variable.is_required |= are_required;
+            variable.line = name;
+        }
+    }
 }
 
 /// The files with examples of variables.
@@ -267,6 +297,10 @@ fn add_lists(survey: &Survey<'_>, file: &File, all: &mut Variables) {
         }
         let rule = expression(field.after(), &[',']);
         let default = rule.split_once("default(").map(|(_, value)| value);
-        record(all, field.group(1), &field, (default, false));
+        let is_required = survey.source.has_current_plan()
+            && pattern!(r"(^|/)env\.\w+$").is_match(&file.path)
+            && field.group(2) == "z"
+            && !pattern!(r"optional|default|null|catch|preprocess|union|\.or\(").is_match(rule);
+        record(all, field.group(1), &field, (default, is_required));
     }
 }

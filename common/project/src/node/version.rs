@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::FILE;
 use crate::Source;
 use crate::draft::{Draft, Language};
-use crate::pattern::pattern;
+use crate::pattern::{capture, pattern};
 use crate::version::VersionSource;
 use crate::version::declared::{Declared, normalize};
 
@@ -44,13 +44,31 @@ pub(super) fn toolchain(
         text_at(package, "/engines/node"),
         development.and_then(|(_, version)| Some((version?.to_owned(), FILE))),
     ];
-    let declared = VERSION
-        .declared(source, own.into_iter().flatten())
-        .into_iter()
-        .next();
+    let mut all = VERSION.declared(source, own.into_iter().flatten());
+    if let Some(engine) = text_at(package, "/engines/node")
+        && source.has_current_plan()
+        && all
+            .first()
+            .is_some_and(|(text, _)| contradicts(text, &engine.0))
+    {
+        let (text, file) = all.remove(0);
+        draft.notice(format!(
+            "{file} names Node.js {text}, which `engines` in {FILE} excludes, so it is left out"
+        ));
+    }
+    let declared = all.into_iter().next();
     let wanted = declared.as_ref().and_then(|(text, _)| normalize(text));
     let narrowed = narrow(source, wanted.as_deref().unwrap_or(ANY));
     VERSION.toolchain(source, draft, narrowed.or(declared), FILE)
+}
+
+/// True if a version is of a series that is older than all that a range allows.
+fn contradicts(version: &str, allowed: &str) -> bool {
+    let major = |pattern, text| capture(pattern, text)?.parse::<u32>().ok();
+    let lowest = major(pattern!(r"^\s*>= *(\d+)[^|]*$"), allowed);
+    major(pattern!(r"^v?(\d+)[\d.]*$"), version)
+        .zip(lowest)
+        .is_some_and(|(major, lowest)| major < lowest)
 }
 
 /// The name and the version of the first entry of a kind under `devEngines`.

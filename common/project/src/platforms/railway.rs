@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{add_build, add_disk, image_of, program};
-use crate::Source;
 use crate::draft::{Command, Draft, Process, WEB};
+use crate::{Source, docker};
 
 pub(super) const FILE: &str = "railway.json";
 /// The keys of `build` and `deploy` that have no meaning here, or whose effect is automatic.
@@ -63,7 +63,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
             ("healthcheckPath", Some(path), Some(web)) if path.starts_with('/') => {
                 web.keys.insert("health", json!({ "path": path }));
             }
-            ("dockerfilePath", Some("Dockerfile" | "./Dockerfile"), _) => {}
+            ("dockerfilePath", Some(path), _) if path.ends_with(&docker::built_file(source)) => {}
             (key, ..) if IGNORED_KEYS.contains(&key) => {}
             (key, ..) => draft.notice(format!("{FILE}: `{key:.80}` is not carried over")),
         }

@@ -47,8 +47,9 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
             package: "",
             reason: file.to_owned(),
         });
-    let application =
-        find_application(source).map(|(file, application)| serve(source, file, &application));
+    let application = find_application(source).map(|(file, application)| {
+        launcher(source, file).unwrap_or_else(|| serve(source, file, &application))
+    });
     application.or(own_server).or_else(|| {
         let file = MODULES.iter().find(|file| source.has(file))?;
         Some(WebServer {
@@ -56,6 +57,17 @@ pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
             package: "",
             reason: (*file).to_owned(),
         })
+    })
+}
+
+/// The script with the name of the application's package. Without it, the application has not been set up.
+fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
+    let script = format!("{}.py", module.strip_suffix("/__init__.py")?);
+    let is_launcher = source.has_current_plan() && source.text(&script)?.contains("__main__");
+    is_launcher.then(|| WebServer {
+        command: format!("python {}", quoted(&script)),
+        package: "",
+        reason: script,
     })
 }
 

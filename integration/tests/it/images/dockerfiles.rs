@@ -88,7 +88,7 @@ async fn dockerfile_of_a_language_is_built_and_its_new_database_is_kept() -> Res
     let (dev, registry) = cluster().await?;
     let dockerfile = "FROM node:20-alpine\nRUN mkdir -p /var/lib/notes\nWORKDIR /app\nCOPY . .\nEXPOSE 80\nCMD sh start.sh\n";
     let start = r"trap exit TERM
-for file in /var/lib/notes/index.html /app/next-to-code; do [ -e $file ] || printf 'SQLite format 3\0' > $file; done
+for file in /var/lib/notes/index.html /app/notes.db; do [ -e $file ] || printf 'SQLite format 3\0' > $file; done
 httpd -f -p 80 -h /var/lib/notes & wait";
     let files = [
         ("Dockerfile", dockerfile),
@@ -119,10 +119,33 @@ httpd -f -p 80 -h /var/lib/notes & wait";
         .await?;
     let output = deploy(&dev, "notes", &files).await?.success()?;
 
-    assert_has(&output.stderr, &["keeping `/var/lib/notes`, where"]);
-    run_inside(&dev, "notes", "echo note > /var/lib/notes/index.html").await?;
-    deploy(&dev, "notes", &files).await?.success()?;
+    assert_has(
+        &output.stderr,
+        &["keeping `/app/notes.db`, `/var/lib/notes`, where"],
+    );
+    run_inside(
+        &dev,
+        "notes",
+        "echo note > /var/lib/notes/index.html; echo ' and a row' >> notes.db",
+    )
+    .await?;
+    deploy(&dev, "notes", &[("index.js", "// sqlite, changed")])
+        .await?
+        .success()?;
     assert_eq!(page(&dev, "notes").await?, "note\n");
+    assert_eq!(
+        run_inside(&dev, "notes", "cat notes.db index.js").await?,
+        "SQLite format 3\0 and a row\n// sqlite, changed"
+    );
+
+    // A restore by the application itself replaces the link.
+    pm(&dev, "app exec notes -- cp index.js restored").await?;
+    pm(&dev, "app exec notes -- mv restored notes.db").await?;
+    pm(&dev, "restart notes").await?;
+    assert_eq!(
+        run_inside(&dev, "notes", "cat notes.db").await?,
+        "// sqlite, changed"
+    );
     dev.mark_passed();
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What only the build, the first start or a visit can show is decided then.
+//! Decisions that wait for the build, the first start or a visit.
 
 use anyhow::Result;
 use integration::{DevProcess, PmOutput};
@@ -74,6 +74,65 @@ async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()
         dev.get(&DevProcess::host(name), "/add").await?;
         deploy(&dev, name, &files).await?.success()?;
         assert_eq!(body(&dev, name).await?, "1");
+    }
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D5
+#[tokio::test]
+async fn guessed_path_gives_way_to_the_one_that_is_used() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = DevProcess::start().await?;
+    let code = format!(
+        "UPLOAD_FOLDER = 'uploads'\nimport os; os.makedirs('site/uploads', exist_ok=True)\n{NOTES}"
+    );
+    let files = [
+        ("Procfile", "web: python3 notes.py"),
+        ("notes.py", &code),
+        (".python-version", "3"),
+    ];
+
+    let first = deploy(&dev, "shop", &files).await?.success()?.stderr;
+    let second = deploy(&dev, "shop", &files).await?.success()?.stderr;
+
+    assert_has(
+        &first,
+        &["`site/uploads`, `tmp`, which the application has created, instead of `uploads`"],
+    );
+    assert!(!second.contains("`uploads`"), "{second}");
+    assert_has(
+        &pm_line(&dev, "keep shop").await?.stdout,
+        &["keeps `site/uploads`, `tmp`."],
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D7
+#[tokio::test]
+async fn new_database_without_a_connection_is_reported() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let dev = DevProcess::start().await?;
+    let web = "web: python3 -m http.server $PORT";
+    let used = format!("release: psql $DATABASE_URL -c 'select 1'\n{web}");
+    for (name, procfile) in [("unused", web), ("used", &used)] {
+        let files = [
+            ("Procfile", procfile),
+            ("app.json", r#"{"addons": ["heroku-postgresql"]}"#),
+            ("index.html", ""),
+        ];
+
+        let output = deploy(&dev, name, &files).await?.success()?.stderr;
+
+        let warning = output
+            .lines()
+            .find(|line| line.contains("has had no connection"));
+        assert_eq!(
+            warning.is_some_and(|line| line.contains("DATABASE_URL")),
+            name == "unused",
+            "{output}"
+        );
     }
     dev.mark_passed();
     Ok(())
@@ -178,6 +237,9 @@ async fn visit_names_missing_files_and_redirects_that_lead_nowhere() -> Result<(
         .success()?
         .stderr;
     assert!(!output.contains("warning"), "{output}");
+    let files = [PACKAGE, ("server.js", &api), ("views/index.ejs", "")];
+    let output = deploy(&dev, "pages", &files).await?.success()?.stderr;
+    assert_has(&output, &["404 Not Found, although the project has pages"]);
     dev.mark_passed();
     Ok(())
 }
@@ -250,6 +312,33 @@ async fn application_keeps_its_build_until_it_asks_for_the_current_plan() -> Res
     pm_line(&dev, "env set shop PAASMAKER_PLAN=2").await?;
     deploy(&dev, "shop", &files).await?.success()?;
     assert_eq!(body(&dev, "shop").await?, "built\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn member_with_a_fixed_port_gets_it_for_its_own_type() -> Result<()> {
+    require(&[need::ROOT, need::NPM]);
+    let dev = DevProcess::start().await?;
+    let package = r#"{"scripts": {"start": "node main.js"}}"#;
+    let server = |port| {
+        format!(
+            "require('http').createServer((_, response) => response.end('up'))['listen']({port})"
+        )
+    };
+    let files = [
+        ("package.json", r#"{"workspaces": ["apps/*"]}"#),
+        ("apps/web/package.json", package),
+        ("apps/web/main.js", &server("process.env.PORT")),
+        ("apps/api/package.json", package),
+        ("apps/api/main.js", &server("39417")),
+    ];
+
+    let output = deploy(&dev, "shop", &files).await?.success()?.stderr;
+
+    assert_has(&output, &["`pm set shop --type api --unset port`"]);
+    let host = DevProcess::host("shop").replacen("web", "api", 1);
+    assert_eq!(dev.get(&host, "/").await?.text(), "up");
     dev.mark_passed();
     Ok(())
 }

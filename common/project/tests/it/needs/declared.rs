@@ -1,4 +1,4 @@
-//! What a project declares is taken as it is: its Dockerfile, and the files of other platforms.
+//! A project's Dockerfile and the files of other platforms are taken as they are.
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
@@ -93,8 +93,9 @@ fn paths_that_a_translation_would_keep_become_volumes() {
     check_new(
         &with("new sqlite.Database('notes.db')"),
         &[
-            "`web` runs `node main.js`",
-            "an image cannot keep `notes.db`",
+            "buildah",
+            "stores data in `/srv/notes/notes.db` (a guess)",
+            "!volumes:",
         ],
     );
 }
@@ -267,5 +268,101 @@ fn optional_driver_counts_if_the_dockerfile_installs_it() {
             ("app.py", "os.environ['DATABASE_URL']"),
         ],
         &["`db` is a PostgreSQL"],
+    );
+}
+
+#[test]
+fn image_gets_the_data_directories_of_its_compose_service() {
+    let compose = "services:
+  notes:
+    build: .
+    environment: [FILES=/var/uploads, DEBUG=1]
+    volumes: ['${FILES:-./files}:/var/uploads', 'state:/state:rw', '.:/srv/notes', './conf:/conf', 'x.ini:/x.ini', 'log:/var/log/notes']
+  other: {image: nginx, volumes: ['cache:/cache']}";
+    let files = [
+        DOCKERFILE,
+        PACKAGE,
+        ("main.js", "multer({dest: 'uploads'})"),
+        ("conf/a", ""),
+        ("compose.yml", compose),
+    ];
+
+    check_new(
+        &files,
+        &[
+            r#"volumes: ["/state","/var/uploads"]"#,
+            r#"FILES: "/var/uploads""#,
+            "!DEBUG",
+            "!no volume keeps",
+        ],
+    );
+}
+
+#[test]
+fn database_in_a_variable_of_the_image_gets_its_directory_as_a_volume() {
+    let dockerfile = format!("{}ENV FILE=/data/notes.db\n", DOCKERFILE.1);
+    let files = [
+        ("Dockerfile", dockerfile.as_str()),
+        PACKAGE,
+        ("main.js", "new sqlite.Database('dev.db')"),
+    ];
+
+    check_new(&files, &[r#"volumes: ["/data"]"#, "!dev.db"]);
+}
+
+#[test]
+fn dockerfile_that_another_platform_names_is_built() {
+    let named = [
+        ("fly.toml", "[build]\ndockerfile = 'docker/live'"),
+        (
+            "railway.json",
+            r#"{"build": {"dockerfilePath": "./docker/live"}}"#,
+        ),
+    ];
+    for file in named {
+        check_new(
+            &[
+                file,
+                PACKAGE,
+                ("main.js", ""),
+                ("docker/live", "FROM node\nVOLUME /data\nCMD node main.js"),
+            ],
+            &[
+                r#"build: {"dockerfile":"docker/live"}"#,
+                r#"volumes: ["/data"]"#,
+                "!not carried over",
+            ],
+        );
+    }
+}
+
+#[test]
+fn required_variables_of_app_json_get_their_database_or_a_question() {
+    let declared = r#"{"env": {"MONGODB_URI": {"value": "", "required": true}, "PHRASE": {"value": "", "required": true}}}"#;
+    let package = r#"{"main": "main.js", "dependencies": {"mongodb": "6"}}"#;
+
+    check(
+        &[
+            ("app.json", declared),
+            ("package.json", package),
+            ("main.js", "read('MONGODB_URI')"),
+        ],
+        &["is a MongoDB", "ask PHRASE app.json:1", "!ask MONGODB_URI"],
+    );
+}
+
+#[test]
+fn dockerfile_is_built_instead_of_the_published_image_of_the_project() {
+    let compose = (
+        "compose.yml",
+        "services: {app: {image: someone/my-shop:1, volumes: ['./storage:/storage']}}",
+    );
+
+    check_new(
+        &[
+            ("Dockerfile", "FROM debian AS build\nFROM debian\nCMD serve"),
+            compose,
+        ],
+        &["buildah", r#"volumes: ["/storage"]"#],
     );
 }

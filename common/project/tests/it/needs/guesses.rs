@@ -220,3 +220,40 @@ fn usual_variable_leads_to_the_database_and_a_similar_one_does_not() {
         &["`db` is a PostgreSQL"],
     );
 }
+
+#[test]
+fn base_url_with_an_empty_default_stays_unset() {
+    check(
+        &[
+            ("package.json", r#"{"main": "main.js"}"#),
+            ("main.js", "use(process.env.BASE_URL || '')"),
+            (".env.example", "BASE_URL=http://localhost:3000"),
+        ],
+        &["!BASE_URL is"],
+    );
+}
+
+#[test]
+fn variables_that_a_schema_requires_are_asked_for() {
+    let schema =
+        "createEnv({server: {\nPARTNER_ID: z.string(),\nREGION: z.string().optional(),\n}})";
+
+    check(
+        &[
+            ("package.json", r#"{"main": "env.js"}"#),
+            ("env.js", schema),
+        ],
+        &["ask PARTNER_ID env.js:2", "!ask REGION"],
+    );
+}
+
+#[test]
+fn strapi_gets_its_secrets_and_keeps_its_own_database_file() {
+    let package = r#"{"scripts": {"start": "strapi start"}, "dependencies": {"@strapi/strapi": "5", "better-sqlite3": "12"}}"#;
+    let database = "url: env('DATABASE_URL'),\nfilename: env('DATABASE_FILENAME', '.tmp/data.db'),";
+
+    check(
+        &[("package.json", package), ("config/database.ts", database)],
+        &["generate APP_KEYS", "`public/uploads`", "!DATABASE_URL is"],
+    );
+}

@@ -1,4 +1,4 @@
-//! What is built, what runs, and what its first page needs.
+//! The build, the program, and the files that the first page needs.
 
 use project::page_links;
 
@@ -130,4 +130,30 @@ fn page_needs_its_style_sheets_and_scripts() {
 
     assert_eq!(links.base.as_deref(), Some("/shop/"));
     assert_eq!(links.files, ["a.css?v=1&w=2", "b.js"]);
+}
+
+#[test]
+fn angular_accepts_its_hostname_and_sveltekit_leaves_native_drivers_unbundled() {
+    let angular = r#"{"scripts": {"build": "ng build"}, "dependencies": {"@angular/cli": "22", "@angular/ssr": "22"}}"#;
+    let svelte = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"@sveltejs/kit": "2", "@sveltejs/adapter-node": "5", "@libsql/client": "0"}}"#;
+
+    check(
+        &[("package.json", angular)],
+        &["NG_ALLOWED_HOSTS: \"${{app.hostname}}\""],
+    );
+    check(
+        &[("package.json", svelte)],
+        &["delete own.devDependencies[name]"],
+    );
+}
+
+#[test]
+fn script_with_the_name_of_the_package_starts_it() {
+    let files = [
+        ("requirements.txt", "flask"),
+        ("shop/__init__.py", super::FLASK),
+        ("shop.py", "if __name__ == '__main__': main()"),
+    ];
+
+    check(&files, &["`web` runs `python shop.py`"]);
 }

@@ -134,3 +134,109 @@ fn members_keep_their_own_values_of_a_variable() {
         &["\n    TITLE: \"first\"", "\n      TITLE: \"second\""],
     );
 }
+
+#[test]
+fn members_of_uv_become_types() {
+    let files = [
+        (
+            "pyproject.toml",
+            "[tool.uv.workspace]\nmembers = ['apps/*', 'packages/*']\nexclude = ['apps/old']",
+        ),
+        ("uv.lock", ""),
+        ("main.py", "print('hello')"),
+        (
+            "apps/api/pyproject.toml",
+            "[project]\ndependencies = ['fastapi', 'psycopg']",
+        ),
+        (
+            "apps/api/src/api/main.py",
+            "app = FastAPI()\nos.environ['DATABASE_URL']",
+        ),
+        (
+            "apps/mail-worker/pyproject.toml",
+            "[project.scripts]\nsend = 'mail:main'",
+        ),
+        ("apps/old/pyproject.toml", ""),
+        ("apps/old/app.py", super::FLASK),
+        ("packages/words/pyproject.toml", ""),
+        ("packages/words/main.py", ""),
+    ];
+
+    check(
+        &files,
+        &[
+            "--all-packages",
+            "`api` runs `uvicorn api.main:app",
+            "`mail-worker` runs `send`",
+            "`db` is a PostgreSQL",
+            "!name: old",
+            "!name: words",
+            "!name: web",
+        ],
+    );
+}
+
+/// D3
+#[test]
+fn javascript_in_a_subdirectory_of_a_python_project_is_built() {
+    let package = r#"{"scripts": {"build": "vite build"}}"#;
+    let files = [
+        ("requirements.txt", "flask"),
+        ("app.py", super::FLASK),
+        ("frontend/package.json", package),
+        ("docs/ui/package.json", package),
+    ];
+
+    check(
+        &files,
+        &[
+            "frontend/package.json: its script `build`",
+            "could not build frontend",
+            "!docs/ui",
+        ],
+    );
+}
+
+/// D11
+#[test]
+fn nx_without_scripts_is_refused() {
+    let files = [
+        ("nx.json", "{}"),
+        ("package.json", r#"{"dependencies": {"next": "16"}}"#),
+    ];
+
+    let refusal = crate::projects::detect_with(
+        &files,
+        &[],
+        project::Approach::Best,
+        Some(&project::Existing::default()),
+    )
+    .unwrap_err();
+
+    assert_has(
+        &refusal.to_string(),
+        &["add the scripts `build` and `start`"],
+    );
+}
+
+#[test]
+fn site_gets_the_address_of_the_server_next_to_it() {
+    let files = [
+        (
+            "apps/web/.env.schema",
+            "# @defaultRequired=true\nVITE_SERVER_URL=",
+        ),
+        (
+            "apps/api/.env.schema",
+            "# @defaultRequired=true\nCORS_ORIGIN=",
+        ),
+    ];
+
+    check(
+        &[WORKSPACE, &files].concat(),
+        &[
+            "VITE_SERVER_URL is `${{types.api.url}}`",
+            "CORS_ORIGIN is `${{app.url}}`",
+        ],
+    );
+}
