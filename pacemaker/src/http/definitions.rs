@@ -109,7 +109,7 @@ pub(super) async fn propose(api: &Api, key: Key, mut define: Define) -> ApiResul
                     .id,
             )
         });
-        keep::check_new_paths(api, id).await?;
+        keep::check_new_paths(api, id, &define.wanted.keep).await?;
     }
     define.cron_key = Some(cron_key(true)?);
     api.propose(key.once(Command::Define(define))).await

@@ -82,7 +82,7 @@ async fn change(
         instead_of,
     });
     if !call.body.remove {
-        check_new_paths(&api, Some(call.path)).await?;
+        check_new_paths(&api, Some(call.path), &[]).await?;
     }
     let outcome = api.propose(call.key.once(command)).await?;
     let notices = Vec::from_iter(api.read(|state| cost_notice(state, call.path)));
@@ -185,23 +185,34 @@ fn refusal(reason: &str) -> Failure {
 }
 
 /// Refuses to begin keeping paths on a heart that would ignore them, or that has no space for their files.
-pub(super) async fn check_new_paths(api: &Api, id: Option<ApplicationId>) -> ApiResult<()> {
+pub(super) async fn check_new_paths(
+    api: &Api,
+    id: Option<ApplicationId>,
+    paths: &[KeptPath],
+) -> ApiResult<()> {
     let reports = api.reports().await?;
     api.read(|state| {
-        state.check_hearts_keep(&reports, Feature::KeptPaths, None)?;
+        state.check_hearts_keep_paths(&reports, paths, None)?;
         Ok(id.map_or(Ok(()), |id| state.check_space_to_keep(&reports, id))?)
     })
 }
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    let keeps_paths = api.read(|state| {
-        let current = state.applications().get(&id)?.current_version()?;
-        Some(!current.spec.keep.is_empty())
+    let paths = api.read(|state| {
+        Some(
+            state
+                .applications()
+                .get(&id)?
+                .current_version()?
+                .spec
+                .keep
+                .clone(),
+        )
     });
-    if keeps_paths == Some(true) {
+    if let Some(paths) = paths.filter(|paths| !paths.is_empty()) {
         let reports = api.reports().await?;
-        api.read(|state| state.check_hearts_keep(&reports, Feature::KeptPaths, Some(node)))?;
+        api.read(|state| state.check_hearts_keep_paths(&reports, &paths, Some(node)))?;
     }
     Ok(())
 }

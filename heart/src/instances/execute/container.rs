@@ -160,6 +160,19 @@ impl Shared {
         let store = self.directories.data(application).join(name);
         let (mut all, user) = (image.volumes.clone(), sandbox.process_user());
         all.sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
+        let is_hidden = |file: &&Volume| {
+            file.is_file
+                && all
+                    .iter()
+                    .any(|other| !other.is_file && Path::new(&file.path).starts_with(&other.path))
+        };
+        if let Some(file) = all.iter().find(is_hidden) {
+            let text = format!(
+                "another volume would hide the kept database {}: remove that volume",
+                file.path
+            );
+            return Err(failure(FailureCode::Disk, text));
+        }
         let mounts = all.iter().map(|volume| VolumeMount::new(&store, volume));
         sandbox.image.get_or_insert_default().volumes = mounts.collect();
         let guard = self.keep_locks.of(application).lock_owned().await;

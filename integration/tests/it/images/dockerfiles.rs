@@ -138,6 +138,9 @@ httpd -f -p 80 -h /var/lib/notes & wait";
         "SQLite format 3\0 and a row\n// sqlite, changed"
     );
 
+    let hiding = dev.pm(&["keep", "notes", "/app"]).await?.failure()?;
+    assert_has(&hiding.stderr, &["would hide the kept database"]);
+
     // A restore by the application itself replaces the link.
     pm(&dev, "app exec notes -- cp index.js restored").await?;
     pm(&dev, "app exec notes -- mv restored notes.db").await?;

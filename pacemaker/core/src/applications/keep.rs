@@ -119,6 +119,19 @@ impl KeepPaths {
         mut application: Application,
         mut version: Version,
     ) -> Result<Outcome, Rejection> {
+        let is_hidden = |kept: &&KeptPath| {
+            kept.feature() == Feature::KeptImageFiles
+                && self
+                    .paths
+                    .iter()
+                    .any(|path| path != *kept && path.covers(kept))
+        };
+        if let Some(file) = version.spec.keep.iter().find(is_hidden) {
+            let reason = format!(
+                "a volume there would hide the kept database `{file}`: keep the directories next to it instead"
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
         for path in &self.instead_of {
             version.spec.remove_kept_path(path);
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::api::VersionState;
+use common::application::keep::KeptPath;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::JobKind;
 use common::protocol::Feature;
@@ -58,7 +59,11 @@ pub enum Operation {
 
 impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Definitions)
+        let paths = self.wanted.keep.iter().chain(self.wanted.kept_paths());
+        let mut features = paths.map(KeptPath::feature);
+        features
+            .find(|feature| *feature == Feature::KeptImageFiles)
+            .or(Some(Feature::Definitions))
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

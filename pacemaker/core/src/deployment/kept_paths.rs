@@ -58,7 +58,7 @@ impl Draft<'_> {
             .add_kept_paths(&[self.wanted.keep.clone(), known].concat())
             .map_err(refusal)?;
         if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
-            state.check_hearts_keep(reports, Feature::KeptPaths, None)?;
+            state.check_hearts_keep_paths(reports, &self.spec.keep, None)?;
         }
         new.retain(|path| !path.is_in(&self.spec.keep));
         let protocol = state.common_protocol(reports);
@@ -170,6 +170,21 @@ impl State {
                     "node {node} runs an older `pm`, which ignores `keep`: upgrade it first"
                 )))
             })
+    }
+
+    /// The same for the feature that these paths need.
+    ///
+    /// # Errors
+    /// Names the node.
+    pub fn check_hearts_keep_paths(
+        &self,
+        reports: &NodeReports,
+        paths: &[KeptPath],
+        only: Option<NodeId>,
+    ) -> Result<(), Rejection> {
+        let mut features = paths.iter().map(KeptPath::feature);
+        let feature = features.find(|feature| *feature == Feature::KeptImageFiles);
+        self.check_hearts_keep(reports, feature.unwrap_or(Feature::KeptPaths), only)
     }
 
     /// Refuses to begin a carry-over whose copy would not fit, because the instances could not start until it does.
