@@ -111,17 +111,22 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
         return;
     };
     let has_declared = !draft.disks.is_empty();
+    let kept: Vec<_> = kept
+        .iter()
+        .filter(|(path, _)| !is_stored_elsewhere(source, path, draft))
+        .collect();
     // A later version of the code may no longer lead to the same guess.
     draft.disks.extend(existing.volumes.iter().cloned());
-    let running = existing.kept.iter().flatten();
-    draft.needs.image_databases = running
-        .filter(|path| path.is_in_image() && path.is_database())
-        .cloned()
-        .collect();
     let top = docker::working_directory(source);
     for (path, reason) in kept {
         let whole = Path::new(top.as_deref().unwrap_or("/")).join(path.path());
-        let is_kept = |other: &KeptPath| whole.starts_with(other.path());
+        // A database of its own is suggested by each deployment.
+        let is_kept = |other: &KeptPath| other.is_directory() && whole.starts_with(other.path());
+        let is_running = existing
+            .kept
+            .iter()
+            .flatten()
+            .any(|other| other.path() == whole);
         // A translation keeps declared disks under other names.
         if draft
             .platform_file
@@ -129,11 +134,10 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
             || draft.disks.iter().any(|disk| whole.starts_with(disk))
             || existing.kept.iter().flatten().any(is_kept)
             || existing.has_replaced(&whole)
-            || is_stored_elsewhere(source, path, draft)
         {
             continue;
         }
-        let may_guess = top.is_some() && !has_declared;
+        let may_guess = top.is_some() && (!has_declared || is_running);
         let Some(volume) = may_guess
             .then(|| volume_for(source, path, &whole))
             .flatten()

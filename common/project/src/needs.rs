@@ -58,14 +58,17 @@ pub struct Existing {
 }
 
 impl Existing {
-    /// True if the application keeps another path with the same name, which it has turned out to use instead.
+    /// True if the application keeps a database of the same name elsewhere, which it has turned out to use instead.
     pub(crate) fn has_replaced(&self, guess: &Path) -> bool {
-        let kept = self.kept.iter().flatten().map(KeptPath::path);
-        let mut kept = kept.chain(self.volumes.iter().map(Path::new));
-        let is_same = |path: &Path| path.file_name() == guess.file_name();
+        let kept = self.kept.as_deref().unwrap_or_default();
+        let is_counterpart = |path: &KeptPath| {
+            path.is_database()
+                && path.is_in_image() == guess.is_absolute()
+                && path.path().file_name() == guess.file_name()
+        };
         !self.has_first_plan
-            && kept.clone().all(|path| !guess.starts_with(path))
-            && kept.any(is_same)
+            && kept.iter().all(|path| !guess.starts_with(path.path()))
+            && kept.iter().any(is_counterpart)
     }
 }
 
@@ -137,6 +140,11 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     }
     if source.has_current_plan() {
         drivers::add(source, existing, draft);
+        // Another member of a workspace may have the driver.
+        draft
+            .needs
+            .required
+            .retain(|name, _| !existing.service_variables.contains(name));
     }
 }
 

@@ -13,8 +13,8 @@ use super::{Source, node, toml_text};
 use crate::dependencies::{Dependencies, Dependency, included, requirements_file};
 
 pub(super) use server::flask_application;
-use workspace::Workspace;
-pub(super) use workspace::is_member;
+pub(super) use workspace::uses_members;
+use workspace::{Workspace, is_member};
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PYTHON,

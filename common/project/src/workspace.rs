@@ -60,7 +60,7 @@ pub fn needs_workspace(
     };
     let member = all.values().find(|member| member.directory == directory);
     (member.is_some_and(|member| dependencies(&member.package).any(is_local))
-        || python::is_member(paths, read, directory))
+        || python::uses_members(paths, read, directory))
         && !paths.contains(&format!("{directory}/{}", crate::docker::FILE))
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::api::keep::KeepRequest;
 use common::api::services::SIZES;
 use common::api::{ApplicationView, NoQuery};
+use common::application::keep::SQLITE_EXTENSIONS;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
 use project::Needs;
@@ -34,12 +35,39 @@ pub(super) async fn keep_created(
     loop {
         let request = created(&connection.application(name).await?, &needs.guessed_paths);
         if !request.paths.is_empty() {
-            return keep_paths(connection, name, request).await;
+            return keep_supported(connection, name, request).await;
         } else if !needs.may_create_database || Instant::now() >= deadline {
             return Ok(());
         }
         ticker.tick().await;
     }
+}
+
+/// Keeps the paths. If that fails, it keeps those that a cluster supports before its upgrade has ended.
+async fn keep_supported(
+    connection: &Connection,
+    name: &ApplicationName,
+    request: KeepRequest,
+) -> CommandResult {
+    let mut plain = KeepRequest {
+        instead_of: Vec::new(),
+        ..request.clone()
+    };
+    plain
+        .paths
+        .retain(|path| !(path.starts_with('/') && is_database(path)));
+    let has_fallback = plain != request && !plain.paths.is_empty();
+    let kept = keep_paths(connection, name, request).await;
+    if kept.is_err() && has_fallback {
+        keep_paths(connection, name, plain).await?;
+    }
+    kept
+}
+
+fn is_database(path: &str) -> bool {
+    SQLITE_EXTENSIONS
+        .iter()
+        .any(|ending| path.ends_with(ending))
 }
 
 /// Keeps these paths, with what they hold, and says what that costs.
@@ -50,7 +78,7 @@ pub(super) async fn keep_paths(
 ) -> CommandResult {
     let paths = request.paths.join("`, `");
     let notice = if request.instead_of.is_empty() {
-        format!("keeping `{paths}`, where the application has created an SQLite database")
+        format!("keeping `{paths}`, where the application stores data")
     } else {
         format!(
             "keeping `{paths}`, which the application has created, instead of `{}`",
@@ -74,7 +102,10 @@ fn created(view: &ApplicationView, guessed: &BTreeSet<String>) -> KeepRequest {
         for (kept, actual) in &usage.misplaced {
             if guessed.contains(kept.trim_end_matches('/')) {
                 paths.insert(actual.clone());
-                instead_of.insert(kept.clone());
+                // A directory may be empty only because nothing has been uploaded yet.
+                if is_database(kept) {
+                    instead_of.insert(kept.clone());
+                }
             }
         }
     }

@@ -17,6 +17,8 @@ use crate::terminal::suggestion::typed_application;
 
 /// The longest wait for a response. A slower one is not necessarily broken.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for the first page of a new application, which may load most of its code then.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most redirects from the first page, which often leads to a login.
 const REDIRECTS_MAX: usize = 5;
 /// The part of a page that is read. Debug pages name the error at the top.
@@ -50,7 +52,7 @@ pub(super) async fn check(
     urls: &[String],
     needs: Option<&Needs>,
 ) -> Vec<String> {
-    let Some(visitor) = Visitor::new(urls) else {
+    let Some(visitor) = Visitor::new(urls, needs.map_or(TIMEOUT, |_| FIRST_TIMEOUT)) else {
         return Vec::new();
     };
     let Some(first) = visitor.own.first() else {
@@ -85,7 +87,7 @@ pub(super) async fn check(
 
 /// A warning if the page for an unknown path shows that the application is in debug mode.
 pub(super) async fn check_debug_mode(urls: &[String]) -> Option<String> {
-    let visitor = Visitor::new(urls)?;
+    let visitor = Visitor::new(urls, TIMEOUT)?;
     let first = visitor.own.first()?;
     let landing = visitor.open(first.join("no-such-page").ok()?).await?;
     matches!(landing, Landing::Page { text, .. } if project::is_debug_page(&text))
@@ -119,9 +121,12 @@ async fn advice(
 }
 
 impl Visitor {
-    fn new(urls: &[String]) -> Option<Self> {
+    fn new(urls: &[String], timeout: Duration) -> Option<Self> {
         let own: Vec<Url> = urls.iter().filter_map(|url| url.parse().ok()).collect();
-        let mut client = Client::builder().timeout(TIMEOUT).redirect(Policy::none());
+        let mut client = Client::builder()
+            .connect_timeout(TIMEOUT)
+            .timeout(timeout)
+            .redirect(Policy::none());
         for host in own
             .iter()
             .filter_map(Url::host_str)

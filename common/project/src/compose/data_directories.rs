@@ -77,7 +77,7 @@ fn data_directory(source: &Source<'_>, mount: &Node) -> Option<String> {
     let is_data = !options.split(',').any(|option| option == "ro")
         && !pattern!(r"^\.{0,2}/?$|^\$\{?PWD\}?/?$|^/(etc|dev|proc|sys|run|var/run)/")
             .is_match(from)
-        && !pattern!(r"\w\.\w+$|/\.env$|node_modules|venv|static|/logs?/?$|[$]").is_match(to)
+        && !pattern!(r"\w\.\w+$|/\.env$|node_modules|venv|static|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]").is_match(to)
         && !is_disposable(to)
         && !source.paths.iter().any(has_files);
     absolute_path(to)

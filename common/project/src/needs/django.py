@@ -1,5 +1,5 @@
 # The project's settings, fitted to the cluster. The build writes this file.
-import importlib, os, pathlib, urllib.parse
+import importlib, os, urllib.parse
 
 own = importlib.import_module(__name__.rpartition("_")[0])
 globals().update({name: getattr(own, name) for name in dir(own) if name.isupper()})
@@ -40,7 +40,3 @@ if str(setting("COMPRESS_ROOT")) == old_root:
     COMPRESS_ROOT = STATIC_ROOT
 if "{media}" and not os.getenv("MEDIA_ROOT"):
     MEDIA_ROOT = os.path.expanduser("~/{media}")
-# The project's code may join these with `/`.
-for name in ("STATIC_ROOT", "MEDIA_ROOT"):
-    if isinstance(getattr(own, name, None), pathlib.PurePath):
-        globals()[name] = pathlib.Path(setting(name))

@@ -18,6 +18,12 @@ const WRAPPER: &str = include_str!("django.py");
 /// The end of the wrapper, for settings that leave the key to a file that is not in the repository.
 const MISSING_KEY: &str =
     "SECRET_KEY = setting(\"SECRET_KEY\") or os.getenv(\"SECRET_KEY\", \"\")\n";
+/// Another end, for code that joins these settings with `/`.
+const PATH_OBJECTS: &str = r#"import pathlib
+for name in ("STATIC_ROOT", "MEDIA_ROOT"):
+    if isinstance(getattr(own, name, None), pathlib.PurePath):
+        globals()[name] = pathlib.Path(setting(name))
+"#;
 /// The wrapper's name is that of the settings with this ending. It is in the same package, so that imports happen in
 /// the same order.
 const SUFFIX: &str = "_paasmaker";
@@ -130,7 +136,7 @@ impl Settings {
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
         let text = if survey.source.has_current_plan() {
-            text + MISSING_KEY
+            text + MISSING_KEY + PATH_OBJECTS
         } else {
             text
         };

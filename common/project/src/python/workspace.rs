@@ -13,7 +13,7 @@ use crate::{Source, needs};
 const FILE: &str = "pyproject.toml";
 
 /// True if a directory is a member of the workspace with these files.
-pub(crate) fn is_member(
+pub(super) fn is_member(
     paths: &BTreeSet<String>,
     read: &dyn Fn(&str) -> Option<String>,
     directory: &str,
@@ -21,6 +21,16 @@ pub(crate) fn is_member(
     directories(paths, read)
         .iter()
         .any(|member| member == directory)
+}
+
+/// True if a member uses others, so that it cannot be installed on its own.
+pub(crate) fn uses_members(
+    paths: &BTreeSet<String>,
+    read: &dyn Fn(&str) -> Option<String>,
+    directory: &str,
+) -> bool {
+    let text = read(&format!("{directory}/{FILE}")).unwrap_or_default();
+    pattern!(r"\bworkspace *= *true").is_match(&text) && is_member(paths, read, directory)
 }
 
 /// The directories of the members.

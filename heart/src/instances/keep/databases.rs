@@ -49,6 +49,10 @@ pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, Str
             path.file_name() == kept.path().file_name()
                 && metadata.is_dir() == kept.is_directory()
                 && is_new(directory, path)
+                && !(kept.is_directory()
+                    && path
+                        .ancestors()
+                        .any(|parent| is_disposable(directory, parent)))
         })?;
         let actual = if kept.is_directory() {
             kept_path(directory, path)?.into()

@@ -81,12 +81,12 @@ async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()
 
 /// D5
 #[tokio::test]
-async fn guessed_path_gives_way_to_the_one_that_is_used() -> Result<()> {
+async fn guessed_database_gives_way_to_the_one_that_is_used() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
-    let code = format!(
-        "UPLOAD_FOLDER = 'uploads'\nimport os; os.makedirs('site/uploads', exist_ok=True)\n{NOTES}"
-    );
+    pm_line(&dev, "env set shop PLACE=tmp/notes.db").await?;
+    let guesses = "UPLOAD_FOLDER = 'uploads'\nDEFAULT = 'notes.db'\nimport os\nos.makedirs('site/uploads', exist_ok=True)";
+    let code = format!("{guesses}\n{NOTES}");
     let files = [
         ("Procfile", "web: python3 notes.py"),
         ("notes.py", &code),
@@ -94,17 +94,15 @@ async fn guessed_path_gives_way_to_the_one_that_is_used() -> Result<()> {
     ];
 
     let first = deploy(&dev, "shop", &files).await?.success()?.stderr;
-    let second = deploy(&dev, "shop", &files).await?.success()?.stderr;
+    deploy(&dev, "shop", &files).await?.success()?;
 
     assert_has(
         &first,
-        &["`site/uploads`, `tmp`, which the application has created, instead of `uploads`"],
+        &["which the application has created, instead of `notes.db`"],
     );
-    assert!(!second.contains("`uploads`"), "{second}");
-    assert_has(
-        &pm_line(&dev, "keep shop").await?.stdout,
-        &["keeps `site/uploads`, `tmp`."],
-    );
+    let kept = pm_line(&dev, "keep shop").await?.stdout;
+    assert_has(&kept, &["`site/uploads`", "`tmp/notes.db`", "`uploads`"]);
+    assert!(!kept.contains("`notes.db`"), "{kept}");
     dev.mark_passed();
     Ok(())
 }

@@ -257,3 +257,17 @@ fn strapi_gets_its_secrets_and_keeps_its_own_database_file() {
         &["generate APP_KEYS", "`public/uploads`", "!DATABASE_URL is"],
     );
 }
+
+#[test]
+fn variable_of_an_existing_service_is_not_asked_for() {
+    let files = [
+        ("package.json", r#"{"main": "env.js"}"#),
+        ("env.js", "DATABASE_URL: z.string(),"),
+    ];
+    let running = project::Existing {
+        service_variables: ["DATABASE_URL".to_owned()].into(),
+        ..project::Existing::default()
+    };
+
+    assert_has(&plan_for(&files, &running), &["!ask DATABASE_URL"]);
+}
