@@ -58,7 +58,7 @@ const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 12] = [
 /// Concludes how to build and run a project. `name` is the name for the application.
 ///
 /// # Errors
-/// What was looked for.
+/// If no file says how to run the project.
 pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unknown> {
     let (has_compose, has_dockerfile) = (
         compose::FILES.iter().any(|file| source.has(file)),

@@ -76,7 +76,10 @@ impl KeepRecord {
             return Vec::new();
         };
         let is_empty = |path: &&KeptPath| {
-            let stored = self.volumes.get(path).map_or(path.path(), PathBuf::as_path);
+            let stored = self
+                .volumes
+                .get(path)
+                .map_or_else(|| path.path(), PathBuf::as_path);
             match open_below(&store, stored, OFlags::PATH | OFlags::DIRECTORY) {
                 Ok(opened) => fs::read_dir(descriptor_path(&opened))
                     .is_ok_and(|mut entries| entries.next().is_none()),
@@ -215,7 +218,7 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
         let path = record
             .volumes
             .get(path)
-            .map_or(path.path(), PathBuf::as_path);
+            .map_or_else(|| path.path(), PathBuf::as_path);
         if files.is_empty() || stamps == *saved || inode_of_directory(&store, path).is_some() {
             continue;
         }
