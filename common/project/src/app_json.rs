@@ -73,20 +73,6 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
-/// The names of the variables that the file declares, each with its place.
-pub(crate) fn variables(source: &Source<'_>) -> Vec<(String, String)> {
-    let text = source.text(FILE).unwrap_or_default();
-    let root: Value = serde_json::from_str(&text).unwrap_or_default();
-    let names = root
-        .get("env")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flat_map(Map::keys);
-    names
-        .map(|name| (name.clone(), locate(&text, name)))
-        .collect()
-}
-
 /// Adds the variables of `env`. `text` is the file.
 fn add_variables(source: &Source<'_>, all: &Map<String, Value>, text: &str, draft: &mut Draft) {
     for (name, value) in all

@@ -51,6 +51,7 @@ mod rust;
 mod static_site;
 mod supervisord;
 mod thirty_loops;
+mod uv_workspace;
 mod version;
 mod workspace;
 

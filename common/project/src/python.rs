@@ -1,8 +1,7 @@
 //! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
 
-mod server;
+pub(super) mod server;
 mod wheels;
-mod workspace;
 
 use common::launch::quoted;
 use common::manifest::runtime;
@@ -13,20 +12,17 @@ use super::{Source, node, toml_text};
 use crate::dependencies::{Dependencies, Dependency, included, requirements_file};
 
 pub(super) use server::flask_application;
-pub(super) use workspace::uses_members;
-use workspace::{Workspace, is_member};
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PYTHON,
     files: &[".python-version", "runtime.txt"],
     numbers: 2,
 };
+/// The command that installs the packages of `uv.lock`.
+pub(super) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
 /// Files that only Python projects have, and the commands that install their packages.
 const PACKAGES: [(&str, &str); 6] = [
-    (
-        "uv.lock",
-        ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev",
-    ),
+    ("uv.lock", UV_SYNC),
     (
         "requirements.txt",
         ".venv/bin/pip install -r requirements.txt",
@@ -51,46 +47,15 @@ const PDM: (&str, &str) = (
 
 /// Adds a Python project; returns false for other projects.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let is_other_member = source
-        .member
-        .is_some_and(|member| !is_member(source.paths, source.read, member));
-    if !is_project(source) || is_other_member {
+    if !is_project(source) || source.member.is_some() {
         return false;
     }
     let packages = packages(source);
-    let reason = packages.as_ref().map_or("manage.py", |(file, _)| file);
-    draft.language = Some(VERSION.language(source, draft, declared_version(source), reason));
-    if source.is_planned() {
-        wheels::fit(source, &Dependencies::python(source), draft);
-    }
-    draft.set("PYTHONUNBUFFERED", "1");
-    let is_open = draft.has_no_processes();
-    let server = (is_open && source.member.is_none())
+    add_language(source, draft);
+    let server = draft
+        .has_no_processes()
         .then(|| server::find(source))
         .flatten();
-    // `uv init` leaves a `main.py` at the top.
-    let has_own_server = server
-        .as_ref()
-        .is_some_and(|server| !server.package.is_empty());
-    let may_have_members =
-        source.member.is_some() || is_open && !has_own_server && source.has_current_plan();
-    if let Some(workspace) = may_have_members.then(|| Workspace::find(source)).flatten() {
-        let mut commands = format!(
-            "python -m venv .venv && {} --all-packages --python .venv",
-            PACKAGES[0].1
-        );
-        for package in workspace
-            .servers
-            .iter()
-            .filter(|package| !package.is_empty())
-        {
-            commands = format!("{commands} && .venv/bin/pip install {package}");
-        }
-        draft.prepare(commands, "uv.lock");
-        draft.set("VIRTUAL_ENV", "/app/.venv");
-        workspace.add(source, draft);
-        return true;
-    }
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
@@ -125,6 +90,16 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         draft.serve(Program::Shell(server.command), &server.reason);
     }
     true
+}
+
+/// Adds the version of Python, and its variables.
+pub(super) fn add_language(source: &Source<'_>, draft: &mut Draft) {
+    let reason = packages(source).map_or("manage.py", |(file, _)| file);
+    draft.language = Some(VERSION.language(source, draft, declared_version(source), reason));
+    if source.is_planned() {
+        wheels::fit(source, &Dependencies::python(source), draft);
+    }
+    draft.set("PYTHONUNBUFFERED", "1");
 }
 
 /// Adds the build steps and the notices that Django's settings call for.

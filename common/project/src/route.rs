@@ -7,8 +7,8 @@ use crate::static_site::SITES;
 use crate::{
     Approach, DetectedProject, Source, Unknown, app_json, application_directories, apt,
     built_image, compose, deno, divio, docker, dotcloud, dotnet, elixir, go, java, keep, needs,
-    node, php, platforms, procfile, python, ruby, rust, static_site, thirty_loops, version,
-    workspace,
+    node, php, platforms, procfile, python, ruby, rust, static_site, thirty_loops, uv_workspace,
+    version, workspace,
 };
 
 /// Files that indicate a language which can only be built with a manifest.
@@ -40,9 +40,10 @@ const MANIFEST: &str = "`pm init` writes a manifest, where you can set the same"
 
 /// The languages in the order in which they are tried: a project with a Gemfile and a package.json is a Ruby
 /// application with assets.
-const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 12] = [
+const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
     static_site::add_hugo,
     ruby::add,
+    uv_workspace::add,
     python::add,
     php::add,
     go::add,
@@ -258,7 +259,9 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
         .map(|name| format!("`{name}`"))
         .collect();
     let compose_file = compose::FILES.iter().find(|file| source.has(file));
-    let reason = if let Some(file) = compose_file.filter(|_| !named.is_empty()) {
+    let reason = if let Some(file) = compose_file
+        && !named.is_empty()
+    {
         format!(
             "no file here says which program to run, but {file} describes the project: run `pm deploy --compose`, or deploy one of {}",
             named.join(", ")

@@ -13,7 +13,7 @@ use crate::node::{
     FILE, PackageManager, add_manager, add_own_build, add_runtime, add_start, frameworks_of, script,
 };
 use crate::pattern::pattern;
-use crate::{Source, needs, python};
+use crate::{Source, needs, uv_workspace};
 
 const PNPM: &str = "pnpm-workspace.yaml";
 
@@ -60,7 +60,7 @@ pub fn needs_workspace(
     };
     let member = all.values().find(|member| member.directory == directory);
     (member.is_some_and(|member| dependencies(&member.package).any(is_local))
-        || python::uses_members(paths, read, directory))
+        || uv_workspace::uses_members(paths, read, directory))
         && !paths.contains(&format!("{directory}/{}", crate::docker::FILE))
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use common::manifest::{runtime, variable_name};
 
 use super::Survey;
-use crate::app_json;
 use crate::code::{File, Match, expression, literals};
 use crate::pattern::{capture, pattern};
 
@@ -78,13 +77,14 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
 
 /// Adds the variables of `app.json` and of Varlock's schema, which the code may read with a helper.
 fn add_declared(survey: &Survey<'_>, all: &mut Variables) {
-    let addresses = pattern!(r"(DATABASE|DB|REDIS)_UR[IL]$");
-    for (name, place) in app_json::variables(survey.source) {
-        if addresses.is_match(&name)
-            && let Some(variable) = entry(all, &name, || place)
+    let text = survey.source.text("app.json").unwrap_or_default();
+    for found in pattern!(r#""(\w*(?:DATABASE|DB|REDIS)_UR[IL])"\s*:"#).captures_iter(&text) {
+        let before = text.split_at(found.get_match().end()).0;
+        let place = || format!("app.json:{}", before.lines().count());
+        if let Some(variable) = entry(all, &found[1], place)
             && variable.line.is_empty()
         {
-            variable.line = name;
+            found[1].clone_into(&mut variable.line);
         }
     }
     let schema = survey.source.text(SCHEMA).unwrap_or_default();

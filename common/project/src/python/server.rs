@@ -16,12 +16,12 @@ const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
 const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
 
 /// The command that serves an application.
-pub(super) struct WebServer {
-    pub(super) command: String,
+pub(crate) struct WebServer {
+    pub(crate) command: String,
     /// The package that the command needs, if any.
-    pub(super) package: &'static str,
+    pub(crate) package: &'static str,
     /// The file that it comes from.
-    pub(super) reason: String,
+    pub(crate) reason: String,
 }
 
 /// An application in a module.
@@ -32,7 +32,7 @@ enum Application {
     AsgiFactory,
 }
 
-pub(super) fn find(source: &Source<'_>) -> Option<WebServer> {
+pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     if let Some(server) = django(source) {
         return Some(server);
     } else if source.has("manage.py") && !source.is_planned() {

@@ -4,33 +4,52 @@ use std::collections::BTreeSet;
 
 use common::launch::quoted;
 
-use super::server;
 use crate::draft::{Command, Draft, Process, Program, label};
 use crate::members::{self, Patterns, within};
 use crate::pattern::{capture, pattern};
+use crate::python::{self, UV_SYNC, server};
 use crate::{Source, needs};
 
 const FILE: &str = "pyproject.toml";
 
-/// True if a directory is a member of the workspace with these files.
-pub(super) fn is_member(
-    paths: &BTreeSet<String>,
-    read: &dyn Fn(&str) -> Option<String>,
-    directory: &str,
-) -> bool {
-    directories(paths, read)
+/// Adds a workspace whose top has no program; returns false for other projects.
+pub(super) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    // `uv init` leaves a `main.py` at the top, which needs no server's package.
+    let has_own_server = || server::find(source).is_some_and(|server| !server.package.is_empty());
+    let is_wanted =
+        source.member.is_some() || draft.has_no_processes() && source.has_current_plan();
+    let Some(workspace) = is_wanted.then(|| Workspace::find(source)).flatten() else {
+        return false;
+    };
+    if source.member.is_none() && has_own_server() {
+        return false;
+    }
+    python::add_language(source, draft);
+    let mut commands = format!("python -m venv .venv && {UV_SYNC} --all-packages --python .venv");
+    for package in workspace
+        .servers
         .iter()
-        .any(|member| member == directory)
+        .filter(|package| !package.is_empty())
+    {
+        commands = format!("{commands} && .venv/bin/pip install {package}");
+    }
+    draft.prepare(commands, "uv.lock");
+    draft.set("VIRTUAL_ENV", "/app/.venv");
+    workspace.add(source, draft);
+    true
 }
 
 /// True if a member uses others, so that it cannot be installed on its own.
-pub(crate) fn uses_members(
+pub(super) fn uses_members(
     paths: &BTreeSet<String>,
     read: &dyn Fn(&str) -> Option<String>,
     directory: &str,
 ) -> bool {
     let text = read(&format!("{directory}/{FILE}")).unwrap_or_default();
-    pattern!(r"\bworkspace *= *true").is_match(&text) && is_member(paths, read, directory)
+    pattern!(r"\bworkspace *= *true").is_match(&text)
+        && directories(paths, read)
+            .iter()
+            .any(|member| member == directory)
 }
 
 /// The directories of the members.
@@ -52,15 +71,15 @@ fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) 
 }
 
 /// The applications of a workspace whose top has no program.
-pub(super) struct Workspace {
+struct Workspace {
     applications: BTreeSet<String>,
     /// The packages of the web servers that they need.
-    pub(super) servers: BTreeSet<&'static str>,
+    servers: BTreeSet<&'static str>,
 }
 
 impl Workspace {
     /// Finds the applications; none if there are none.
-    pub(super) fn find(source: &Source<'_>) -> Option<Self> {
+    fn find(source: &Source<'_>) -> Option<Self> {
         let mut workspace = Self {
             applications: BTreeSet::new(),
             servers: BTreeSet::new(),
@@ -81,7 +100,7 @@ impl Workspace {
     }
 
     /// Adds their types and their needs.
-    pub(super) fn add(&self, source: &Source<'_>, draft: &mut Draft) {
+    fn add(&self, source: &Source<'_>, draft: &mut Draft) {
         for directory in &self.applications {
             let mut own = Draft::new(&draft.name);
             own.prefix = format!("{directory}/");
