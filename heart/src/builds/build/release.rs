@@ -41,8 +41,10 @@ impl Shared {
                 .hold_toolchains(assigned.runtime.as_ref(), cancelled)
                 .await?;
             self.copy_source(assigned, &directory, cancelled).await?;
-            let path = record.clone();
+            let (path, copy) = (record.clone(), directory.clone());
             let started = blocking_with(move || {
+                // Its time tells the package's files from those that the commands create.
+                fs::write(copy.package_size(), "0")?;
                 write(&path, &BuildState::Running)?;
                 fs::metadata(&path)?.modified()
             });
@@ -60,6 +62,10 @@ impl Shared {
             check_written(assigned, directory.clone(), started).await
         };
         let outcome = outcome.await.map(|()| assigned.source.clone());
+        if let Err(failure) = &outcome {
+            self.retain_databases(assigned, failure.fields.new_databases.clone())
+                .await;
+        }
         remove(assigned.job, directory.root().to_owned()).await;
         let state = match &outcome {
             Ok(package) => BuildState::Succeeded {
@@ -74,6 +80,21 @@ impl Shared {
             tracing::error!(job = %assigned.job, reason = %failure.message, "could not record how release or one-off commands ended");
         }
         outcome
+    }
+
+    /// Retains new databases without an extension, so that their paths become these files when they are kept.
+    async fn retain_databases(&self, assigned: &AssignedBuild, paths: Vec<String>) {
+        let (directories, job) = (self.directories.clone(), assigned.job);
+        let application = assigned.subject.application_id;
+        let retained = keep::blocking(move || {
+            if keep::has_file_without_extension(&directories.build(job), &paths) {
+                keep::retained::retain_release(&directories, application, job)?;
+            }
+            Ok(())
+        });
+        if let Err(failure) = retained.await {
+            tracing::warn!(%job, reason = %failure.message, "could not retain the database of release commands");
+        }
     }
 }
 

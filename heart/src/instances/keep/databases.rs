@@ -77,17 +77,20 @@ pub(crate) fn check_no_new_database(
     subject: &Subject,
 ) -> Result<(), Failure> {
     let mut files = created_since(directory, since);
-    // The file is gone when its path is kept, and a missing path without an extension becomes a directory.
-    files.retain(|file| {
-        has_header(directory, file)
-            && (file.extension().is_some() || path_to_keep(directory, file) != *file)
-    });
+    files.retain(|file| has_header(directory, file));
     let Some(file) = files.first() else {
         return Ok(());
     };
     let mut failure = lost_database(directory, file, subject);
     failure.fields.new_databases = paths_for(directory, &files);
     Err(failure)
+}
+
+/// True if one of these paths is a file that would be taken for a directory once it is gone. Blocks.
+pub(crate) fn has_file_without_extension(directory: &WorkDirectory, paths: &[String]) -> bool {
+    let mut paths = paths.iter().map(Path::new);
+    paths
+        .any(|path| path.is_relative() && path.extension().is_none() && has_header(directory, path))
 }
 
 /// Fails if release commands have written to a database that would be deleted with their directory. Blocks.
@@ -172,7 +175,7 @@ fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
             return kept_path(directory, &path);
         }
         let parent = file.parent()?;
-        if has_files(&directory.tree().join(parent), EMPTY_DEPTH_MAX) {
+        if has_files(directory, parent, EMPTY_DEPTH_MAX) {
             kept_path(directory, file).filter(KeptPath::is_database)
         } else {
             let created = parent
@@ -188,14 +191,15 @@ fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
     paths
 }
 
-/// True unless a directory is missing, or has only empty directories and placeholders.
-fn has_files(directory: &Path, depth: u32) -> bool {
-    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.any(|entry| match entry.file_type() {
-        Ok(kind) if kind.is_dir() && depth > 0 => has_files(&entry.path(), depth - 1),
-        Ok(_) | Err(_) => !is_one_of(
-            Some(&entry.file_name()),
-            &[".gitkeep", ".keep", ".gitignore"],
-        ),
+/// True unless the image lacks a directory, or has only empty directories and placeholders in it.
+fn has_files(directory: &WorkDirectory, path: &Path, depth: u32) -> bool {
+    let entries = fs::read_dir(directory.tree_or_code().join(path));
+    entries.into_iter().flatten().flatten().any(|entry| {
+        let path = path.join(entry.file_name());
+        match entry.file_type() {
+            _ if is_new(directory, &path) => false,
+            Ok(kind) if kind.is_dir() && depth > 0 => has_files(directory, &path, depth - 1),
+            Ok(_) | Err(_) => !is_one_of(path.file_name(), &[".gitkeep", ".keep", ".gitignore"]),
+        }
     })
 }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use common::id::{ApplicationId, InstanceId, InstanceTypeName};
+use common::id::{ApplicationId, InstanceId, InstanceTypeName, JobId};
 use host::{create_private_directory, remove_if_present};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -58,6 +58,34 @@ pub(crate) fn retain(
     if !has_data(&directory) {
         return Ok(());
     }
+    move_to_retained(
+        directories,
+        &directory,
+        &instance.to_string(),
+        (application, instance_type),
+    )
+}
+
+/// Moves the directory of release commands. Blocks.
+pub(crate) fn retain_release(
+    directories: &Directories,
+    application: ApplicationId,
+    job: JobId,
+) -> io::Result<()> {
+    move_to_retained(
+        directories,
+        &directories.build(job),
+        &format!("release-{job}"),
+        (application, None),
+    )
+}
+
+fn move_to_retained(
+    directories: &Directories,
+    directory: &WorkDirectory,
+    name: &str,
+    (application, instance_type): (ApplicationId, Option<InstanceTypeName>),
+) -> io::Result<()> {
     let needed = [
         directory.code(),
         directory.layer(),
@@ -70,7 +98,7 @@ pub(crate) fn retain(
             remove_if_present(&path)?;
         }
     }
-    remove_unchanged(&directory)?;
+    remove_unchanged(directory)?;
     let record = RetainedInstance {
         application,
         instance_type,
@@ -79,7 +107,7 @@ pub(crate) fn retain(
     };
     host::write_private(&directory.retention_record(), &serde_json::to_vec(&record)?)?;
     create_private_directory(&directories.retained())?;
-    let target = directories.retained().join(instance.to_string());
+    let target = directories.retained().join(name);
     remove_if_present(&target)?;
     fs::rename(directory.root(), target)
 }

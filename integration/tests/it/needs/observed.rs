@@ -48,13 +48,12 @@ async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
     pm_line(&dev, "env set released PLACE=tmp/notes.data").await?;
+    pm_line(&dev, "env set bare PLACE=./notes_db").await?;
+    let with_release = "release: python3 notes.py\nweb: python3 notes.py";
     for (name, procfile, path) in [
         ("started", "web: python3 notes.py", "tmp"),
-        (
-            "released",
-            "release: python3 notes.py\nweb: python3 notes.py",
-            "tmp/notes.data",
-        ),
+        ("released", with_release, "tmp/notes.data"),
+        ("bare", with_release, "notes_db"),
     ] {
         let files = [
             ("Procfile", procfile),
@@ -154,6 +153,12 @@ require('http').createServer((_, response) => response.end()).listen(process.env
         &pm_line(&dev, "keep shop").await?.stdout,
         &["keeps no paths"],
     );
+    let procfile = (
+        "Procfile",
+        "release: echo more >> words\nweb: node server.js",
+    );
+    let released = deploy(&dev, "released", &[&files[..], &[procfile]].concat()).await?;
+    assert_has(&released.failure()?.stderr, &["`pm keep released words`"]);
     dev.mark_passed();
     Ok(())
 }
