@@ -123,7 +123,7 @@ impl StartedDeployment<'_> {
             match first_data::unused_databases(connection, self.application).await {
                 Ok(unused) => warnings.extend(unused),
                 Err(error) => {
-                    warnings.push(format!("could not check its databases: {}", error.reason))
+                    warnings.push(format!("could not check its databases: {}", error.reason));
                 }
             }
             if let Err(error) = first_data::keep_created(connection, self.application, needs).await

@@ -196,8 +196,8 @@ pub(super) fn endangered_data(
 fn endangered_volumes(running: &Definition, wanted: &Definition, typed: &str) -> Vec<Effect> {
     let mut all = Vec::new();
     let mut add = |part, name: &str, text| all.push(effect(part, name, Risk::LosesData, text));
-    let mut names: BTreeSet<_> = volumes(wanted).map(|one| &one.name).collect();
-    for Volume { name, path, .. } in volumes(running).filter(|one| names.insert(&one.name)) {
+    let mut names: BTreeSet<_> = volumes(wanted).map(|volume| &volume.name).collect();
+    for Volume { name, path, .. } in volumes(running).filter(|volume| names.insert(&volume.name)) {
         add(
             Part::Volume,
             name,
