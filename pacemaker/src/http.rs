@@ -108,12 +108,12 @@ use crate::consensus::peer::Peers;
 use crate::consensus::peer_requests::Pacemakers;
 use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
+use crate::data::BackupRunner;
+use crate::data::backups::cluster::BackupWriter;
 use crate::duties::health::Examiner;
 use crate::duties::notifications::Sender;
 use crate::http::authentication::{Gate, LoginThrottle};
-use crate::storage::backups::BackupRunner;
 use crate::storage::blobs::{CronLogs, JobLogs, Packages};
-use crate::storage::cluster_backup::BackupWriter;
 
 pub(crate) use crate::http::authentication::{Attempts, TokenUses};
 pub(crate) use crate::http::certificates::Certificates;

@@ -27,6 +27,11 @@ use crate::consensus::replica::Replica;
 use crate::consensus::thread;
 use crate::context::ClusterContext;
 use crate::crash_point::Crash;
+use crate::data::backups::cluster::ScheduledBackups;
+use crate::data::{
+    Archiver, BackupSchedule, DataDrains, Discards, FileStandbys, JobProgress, OldDataDeletions,
+    Recoveries, Rescues, TestRestores, Upgrades,
+};
 use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
 use crate::duties::canaries::Canaries;
@@ -51,12 +56,7 @@ use crate::nodes::requests::NodeRequests;
 use crate::raft::{self, Proposer};
 use crate::services::ServiceDuty;
 use crate::ssh;
-use crate::storage::backups::{
-    Archiver, BackupSchedule, DataDrains, Discards, FileStandbys, JobProgress, OldDataDeletions,
-    Recoveries, Rescues, TestRestores, Upgrades,
-};
 use crate::storage::blobs::Blobs;
-use crate::storage::cluster_backup::ScheduledBackups;
 use crate::storage::instance_logs::InstanceLogs;
 
 /// How long handing over the leadership waits for cron requests that are recorded but not sent: an instance accepts

@@ -1,7 +1,5 @@
-//! Data that never enters the Raft log: packages, logs and backups.
+//! Data that never enters the Raft log: packages and logs.
 
-pub(crate) mod backups;
 pub(crate) mod blobs;
-pub(crate) mod cluster_backup;
 pub(crate) mod instance_logs;
 pub(crate) mod s3_endpoint;

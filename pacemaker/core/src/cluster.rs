@@ -1,7 +1,6 @@
 //! The cluster itself: its settings, its workspaces, and the active protocol version.
 
 pub mod address_records;
-pub(crate) mod backups;
 pub(crate) mod firewall;
 pub(crate) mod tunnels;
 

@@ -69,7 +69,6 @@ commands! {
     certificates::keep { KeepCertificate, RemoveCertificate, RenewEarly, #[serde(rename = "NoteCertificateFailure")] RecordCertificateFailure }
     certificates::zones { SetDnsZone }
     cluster::address_records { RecordAddressChange }
-    cluster::backups { OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
     cluster::firewall { ChangeNetwork }
     cluster::tunnels { ReportTunnel }
     cluster::initialize { InitializeCluster }
@@ -114,32 +113,33 @@ commands! {
     releases::change { ChangeSettings }
     releases::reveal { RevealVariable }
     services { RecordServices }
-    services::adoption { AdoptBackup }
-    services::archives { #[serde(rename = "NoteArchive")] RecordArchive }
     services::attached { AddService, AttachService }
-    services::backup_plans { PlanBackups }
-    services::backup_results { #[serde(rename = "NoteBackup")] RecordBackup }
-    services::backup_sets { BackUpSet, RestoreSet }
-    services::backups { OrderBackup }
-    services::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
     services::cleanup { DeleteService, #[serde(rename = "NoteChore")] RecordCleanup }
-    services::copies { CopyBackup }
-    services::file_standby { StepFileStandby }
-    services::file_standby::takeover { RecordRescue, TakeOver }
-    services::final_backups { ExpireFinalBackups }
-    services::moves { MoveFiles }
     services::offers { ChangeOffer }
-    services::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
-    services::recovery { OrderRecovery, #[serde(rename = "NoteRecovery")] RecordRecovery }
     services::renewal { RenewServices }
-    services::replaced { DeleteBackup }
     services::servers { MakeServer, RemoveServer }
-    services::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
-    services::standby { SetStandby, StepReplication }
-    services::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
-    services::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }
-    services::upgrades { UpgradeServer, #[serde(rename = "NoteUpgrade")] RecordUpgrade }
-    services::uploads { AddUpload }
+    data::archives { #[serde(rename = "NoteArchive")] RecordArchive }
+    data::archives::recovery { OrderRecovery, #[serde(rename = "NoteRecovery")] RecordRecovery }
+    data::backups { OrderBackup }
+    data::backups::adoption { AdoptBackup }
+    data::backups::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
+    data::backups::cluster { OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
+    data::backups::final_backups { ExpireFinalBackups }
+    data::backups::plans { PlanBackups }
+    data::backups::replaced { DeleteBackup }
+    data::backups::results { #[serde(rename = "NoteBackup")] RecordBackup }
+    data::backups::sets { BackUpSet, RestoreSet }
+    data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
+    data::backups::uploads { AddUpload }
+    data::moves { MoveFiles }
+    data::restores::side_copies { CopyBackup }
+    data::restores::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
+    data::restores::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }
+    data::standbys::files { StepFileStandby }
+    data::standbys::files::takeover { RecordRescue, TakeOver }
+    data::standbys::postgres { SetStandby, StepReplication }
+    data::upgrades { UpgradeServer, #[serde(rename = "NoteUpgrade")] RecordUpgrade }
+    data::upgrades::old_data { DeleteOldData, #[serde(rename = "NoteOldDataDeleted")] RecordOldDataDeleted }
 }
 
 impl Command {

@@ -27,6 +27,7 @@ pub mod certificates;
 pub mod cluster;
 pub mod command;
 pub mod crons;
+pub mod data;
 pub mod definition;
 pub mod deployment;
 pub mod health;

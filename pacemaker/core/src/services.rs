@@ -5,44 +5,16 @@
 //! ```
 //! A deployment creates services, or changes them to match its manifest. A deletion removes them with their data. A
 //! service that a later manifest omits stays until then. If the leader dies between the work and its record, the next
-//! one repeats the work.
+//! one repeats the work. Backups, standbys and moves of their data are in `data`.
 
-pub(crate) mod adoption;
-mod archive_plans;
-pub(crate) mod archives;
 pub(crate) mod attached;
-pub(crate) mod backup_plans;
-pub(crate) mod backup_results;
-pub(crate) mod backup_sets;
-pub(crate) mod backups;
-pub(crate) mod buckets;
 pub(crate) mod cleanup;
-pub(crate) mod copies;
-mod data_copies;
-mod data_jobs;
-mod data_risks;
-mod draining;
-mod failing;
-pub(crate) mod file_standby;
-pub(crate) mod final_backups;
 mod image_servers;
-pub(crate) mod moves;
-mod nightly;
-mod obstacles;
 pub(crate) mod offers;
-pub(crate) mod old_data;
 mod programs;
-pub(crate) mod recovery;
 pub(crate) mod renewal;
-pub(crate) mod replaced;
 pub(crate) mod servers;
 mod shared_directories;
-pub mod standby;
-pub(crate) mod switching;
-pub(crate) mod test_restores;
-pub(crate) mod transfer;
-pub(crate) mod upgrades;
-pub(crate) mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,21 +32,13 @@ use serde_json::Value;
 
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
-use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::releases::add_to;
 use crate::state::State;
 use crate::transition::Transition;
 
-pub use self::archive_plans::ArchiveGoal;
-pub use self::archives::ArchiveEvent;
-pub use self::backups::{BackupTask, DueBackup};
 pub use self::cleanup::{CleanupKind, ServiceCleanup};
-pub use self::file_standby::FileStandbyStep;
-pub use self::moves::MoveProgress;
-pub use self::nightly::{NO_SPACE, NightlyUsage};
 pub use self::servers::{ServerState, Source};
-pub use self::test_restores::DueTest;
-pub use self::upgrades::UpgradeOutcome;
 
 /// The work of providers for a job that waits for it.
 #[derive(Clone, Debug, PartialEq)]
@@ -290,4 +254,28 @@ impl Version {
         let provisioned = self.credentials.clone();
         provisioned.unwrap_or_else(|| service_credentials(&self.spec.services))
     }
+}
+
+/// Refuses a service that an application does not have.
+pub(crate) fn check_service(
+    application: &Application,
+    service: &ServiceName,
+) -> Result<(), Rejection> {
+    if application.services.iter().any(|one| one.name == *service) {
+        return Ok(());
+    }
+    let known: Vec<&str> = application
+        .services
+        .iter()
+        .map(|one| one.name.as_str())
+        .collect();
+    let available = match known.is_empty() {
+        true => "none".to_owned(),
+        false => known.join(", "),
+    };
+    let reason = format!(
+        "`{}` has no service `{service}`; it has {available}",
+        application.name
+    );
+    Err(RejectionCode::Invalid.with(reason))
 }

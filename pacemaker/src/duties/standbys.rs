@@ -15,16 +15,16 @@ use host::bugs::contain;
 use pacemaker_client::supervisor::call;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
+use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
 use pacemaker_core::records::services::ServiceReference;
-use pacemaker_core::services::standby::{ReplicationStep, ServerNodeReports};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::context::ClusterContext;
+use crate::data::BackupRunner;
 use crate::raft::Proposer;
 use crate::services::password;
-use crate::storage::backups::BackupRunner;
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(1);

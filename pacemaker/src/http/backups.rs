@@ -17,7 +17,7 @@ use futures_util::TryStreamExt as _;
 use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{BackUpSet, Command, OrderBackup, RestoreSet};
-use pacemaker_core::services::BackupTask;
+use pacemaker_core::data::BackupTask;
 
 use crate::auth::random::random_key;
 use crate::http::Api;

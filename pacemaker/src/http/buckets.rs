@@ -16,11 +16,11 @@ use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
 use crate::auth::sealing::Sealer;
+use crate::data::backups::bucket::{SECRET, SHORT_TIMEOUT, Store};
 use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::storage::backups::bucket::{SECRET, SHORT_TIMEOUT, Store};
 use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The most unknown backups in a list, which people read. The API's description has the same number.

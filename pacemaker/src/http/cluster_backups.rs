@@ -19,11 +19,11 @@ use pacemaker_core::records::cluster::LockedKey;
 
 use crate::auth::authority::Authority;
 use crate::auth::random::random_key;
+use crate::data::backups::cluster::{AuthorityKey, BackupWriter, lock};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::storage::cluster_backup::{AuthorityKey, BackupWriter, lock};
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

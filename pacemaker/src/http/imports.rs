@@ -8,7 +8,7 @@ use common::api::imports::{ABANDON, BEGIN, FINISH, ImportStarted};
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use pacemaker_core::State;
-use pacemaker_core::services::BackupTask;
+use pacemaker_core::data::BackupTask;
 
 use crate::http::Api;
 use crate::http::backups::{copy_failed, wait_for_order};

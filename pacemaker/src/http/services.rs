@@ -25,10 +25,11 @@ use pacemaker_core::command::{
     AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles,
     OrderBackup, Outcome, PlanBackups, RecordTransfer, RenewServices, StartEmpty,
 };
+use pacemaker_core::data::BackupTask;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::users::Scope;
-use pacemaker_core::services::BackupTask;
 
+use crate::data;
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::backups::{copy_failed, final_backup, last_order, propose_as};
@@ -37,7 +38,6 @@ use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Key, Path};
 use crate::services::{self, ImportTarget, Transfer};
-use crate::storage::backups;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
@@ -155,7 +155,7 @@ async fn download(
     })?;
     let is_import = false;
     record_access(&api, &caller, (application, service.clone()), is_import).await?;
-    let content = backups::read(&api.context, &api.packages, &backup).await;
+    let content = data::read(&api.context, &api.packages, &backup).await;
     let content = content.map_err(|error| copy_failed(&service, &error))?;
     Ok(Body::from_stream(content).into_response())
 }

@@ -13,6 +13,7 @@ use common::job::{JobFailure, StepName};
 
 use super::invalid;
 use crate::applications::domains::check_redirect;
+use crate::data::backups::{BackupTask, OrderBackup};
 use crate::instances::{has_no_process, is_silent};
 use crate::jobs::waiting_step;
 use crate::log_command::LogCommand as _;
@@ -21,7 +22,6 @@ use crate::records::definitions::{DataSource, DataTransfer, TransferStage};
 use crate::records::jobs::{DATA_STEP, JobRecord};
 use crate::records::outcome::{Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
-use crate::services::backups::{BackupTask, OrderBackup};
 use crate::state::State;
 use crate::transition::Transition;
 

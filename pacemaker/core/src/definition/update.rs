@@ -16,6 +16,7 @@ use common::job::{JobFailure, StepName};
 use common::protocol::Feature;
 
 use super::transfer::wait_until;
+use crate::data::backups::sets::{BackUpSet, RestoreSet};
 use crate::limits::VERSIONS_PER_APPLICATION_MAX;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::{Application, Version, VersionGoal};
@@ -23,7 +24,6 @@ use crate::records::health::PageCheck;
 use crate::records::jobs::{BACKUP_STEP, JobRecord};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::updates::{Update, UpdateStage};
-use crate::services::backup_sets::{BackUpSet, RestoreSet};
 use crate::state::State;
 use crate::transition::Transition;
 

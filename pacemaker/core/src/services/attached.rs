@@ -8,7 +8,7 @@ use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::backups::check_service;
+use super::check_service;
 use super::renewal::current;
 use crate::applications::check_idle;
 use crate::limits::APPLICATIONS_MAX;

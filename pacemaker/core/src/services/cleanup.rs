@@ -7,7 +7,7 @@ use common::id::{ApplicationId, ApplicationName, Generation, NodeId, ServiceName
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::backups::check_service;
+use super::check_service;
 use crate::applications::check_idle;
 use crate::instances::has_no_process;
 use crate::limits::DELETED_APPLICATIONS_MAX;
@@ -205,7 +205,7 @@ impl Transition<'_> {
     }
 
     /// Tells a node to delete a directory of an application.
-    pub(super) fn delete_directory(&mut self, node: NodeId, id: ApplicationId, directory: String) {
+    pub(crate) fn delete_directory(&mut self, node: NodeId, id: ApplicationId, directory: String) {
         let index = self.index();
         if let Some(node) = self.node(node) {
             node.deleted_directories.push((id, directory));

@@ -58,7 +58,7 @@ impl State {
 
 impl Transition<'_> {
     /// The managed server of a service for a change, if it runs from an image.
-    pub(super) fn image_server(
+    pub(crate) fn image_server(
         &mut self,
         id: ApplicationId,
         service: &ServiceName,

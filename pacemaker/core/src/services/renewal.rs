@@ -16,7 +16,7 @@ use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::backups::check_service;
+use super::check_service;
 use super::{ServerState, Source};
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
@@ -160,7 +160,7 @@ impl State {
 
     /// The credentials of a version with the present addresses of its managed servers, if its processes need no release
     /// for that, because they reach their databases by name. Backups and exports still need the addresses.
-    pub(super) fn updated_credentials(
+    pub(crate) fn updated_credentials(
         &self,
         application: &Application,
         version: &Version,

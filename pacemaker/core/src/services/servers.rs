@@ -187,7 +187,7 @@ impl LogCommand for MakeServer {
 
 impl Transition<'_> {
     /// Adds a release of a managed server, and begins its job.
-    pub(super) fn deploy_server(
+    pub(crate) fn deploy_server(
         &mut self,
         server: Application,
         spec: VersionSpec,

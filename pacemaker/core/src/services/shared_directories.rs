@@ -84,7 +84,7 @@ impl State {
     }
 
     /// Refuses to move a shared directory to another node.
-    pub(super) fn check_not_shared(
+    pub(crate) fn check_not_shared(
         &self,
         application: &Application,
         name: &ServiceName,

@@ -32,11 +32,11 @@ use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
     Command, CreateWorkspace, Outcome, RecordBackup, RecordServices, RegisterNode, Rejection,
 };
+use pacemaker_core::data::DueBackup;
 use pacemaker_core::definition::Baseline;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::definitions::Definition;
-use pacemaker_core::services::DueBackup;
 
 use crate::generators::node;
 use crate::world::{Behaviour, World};

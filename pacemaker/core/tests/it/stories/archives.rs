@@ -7,10 +7,10 @@ use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
     Command, OrderRecovery, RecordArchive, RecordRecovery, RejectionCode,
 };
+use pacemaker_core::data::{ArchiveEvent, ArchiveGoal, BackupTask};
 use pacemaker_core::limits::{ARCHIVE_FILES_MAX, RECOVERY_WINDOW};
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
-use pacemaker_core::services::{ArchiveEvent, ArchiveGoal, BackupTask};
 
 use super::lost_data::{SHOP, lead_for, lose_node, name, order_task, shop};
 use crate::world::{Behaviour, World};

@@ -10,7 +10,8 @@ use pacemaker_core::command::{
     AdoptProtocol, Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups,
     RecordBackup, RecordCleanup, Rejection, RejectionCode,
 };
-use pacemaker_core::services::{BackupTask, CleanupKind};
+use pacemaker_core::data::BackupTask;
+use pacemaker_core::services::CleanupKind;
 
 use crate::world::World;
 use pacemaker_core::records::backups::BackupLocation;

@@ -12,7 +12,7 @@ use pacemaker_core::command::{
     AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups,
     RecordBackup, RecordClusterBackup, RecordRemovedObjects, RejectionCode,
 };
-use pacemaker_core::services::BackupTask;
+use pacemaker_core::data::BackupTask;
 
 use super::files::{deploy, record_outcome};
 use crate::world::World;

@@ -10,9 +10,9 @@ use pacemaker_core::command::{
     AbortJob, BackUpSet, Command, DrainNode, MoveFiles, RecordBackup, RecordLoaded, RemoveNode,
     RestoreSet, StartRun,
 };
+use pacemaker_core::data::BackupTask;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
-use pacemaker_core::services::BackupTask;
 
 use super::MAIN;
 use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, runs_on, shop};

@@ -12,9 +12,9 @@ use pacemaker_core::command::{
     RegisterNode, Rejection, RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver,
     UndrainNode,
 };
+use pacemaker_core::data::{BackupTask, FileStandbyStep};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::replication::FileStandby;
-use pacemaker_core::services::{BackupTask, FileStandbyStep};
 
 use super::files::{deploy_spec, with_files};
 use super::nodes::{reconnect, silence};

@@ -17,10 +17,10 @@ use pacemaker_core::command::{
     AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup,
     PlanBackups, RecordBackup, RecordServices, RejectionCode, Restart,
 };
+use pacemaker_core::data::{BackupTask, MoveProgress};
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::{BackupLocation, Bucket};
 use pacemaker_core::records::settings::Sealed;
-use pacemaker_core::services::{BackupTask, MoveProgress};
 
 use crate::generators::{exclusive_type, version_spec};
 use crate::world::{Behaviour, World};

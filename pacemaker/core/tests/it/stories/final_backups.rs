@@ -9,9 +9,9 @@ use pacemaker_core::command::{
     AbortJob, Command, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, RecordServices,
     RejectionCode,
 };
+use pacemaker_core::data::BackupTask;
 use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::records::backups::BackupLocation;
-use pacemaker_core::services::BackupTask;
 
 use super::backups::{
     WEEK, apply_as, back_up, numbers, order_task, record_outcome, service, world,

@@ -15,10 +15,11 @@ use pacemaker_core::command::{
     Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices,
     RegisterNode, RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
+use pacemaker_core::data::BackupTask;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::settings::Sealed;
-use pacemaker_core::services::{BackupTask, ServerState, ServiceWork, Source};
+use pacemaker_core::services::{ServerState, ServiceWork, Source};
 use serde_json::{Map, Value};
 
 use super::{MAIN, hello, nodes::silence};

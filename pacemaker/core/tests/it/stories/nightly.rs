@@ -7,8 +7,8 @@ use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{Command, OrderBackup, PlanBackups, RecordBackup, RecordTestRestore};
+use pacemaker_core::data::{BackupTask, NO_SPACE};
 use pacemaker_core::records::backups::BackupLocation;
-use pacemaker_core::services::{BackupTask, NO_SPACE};
 
 use super::backups::{back_up, numbers, order_task, record_outcome, service, world};
 use super::files::{deploy_spec, with_files};

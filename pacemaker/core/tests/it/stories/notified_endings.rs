@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{ApplicationId, Generation, NodeId, WorkspaceStub};
 use common::repository::Fetched;
 use pacemaker_core::command::{Command, ConnectRepository, RecordFetch};
+use pacemaker_core::data::BackupTask;
 use pacemaker_core::limits::{FETCHES_KEPT, JOBS_PER_APPLICATION_MAX};
 use pacemaker_core::notifications::Traffic;
 use pacemaker_core::records::repositories::{BRANCH, Repository};
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
-use pacemaker_core::services::BackupTask;
 
 use super::notifications::{fail_to_deploy, record_alerts, subscribe, titles};
 use super::{backups, hello, job_of, runs};

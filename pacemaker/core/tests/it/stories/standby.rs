@@ -9,7 +9,7 @@ use pacemaker_core::command::{
     Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby, StepReplication,
     UpgradeServer,
 };
-use pacemaker_core::services::standby::{ReplicationStep, ServerNodeReports};
+use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
 
 use super::lost_data::{SHOP, lead_for, name, shop};
 use super::nodes::silence;

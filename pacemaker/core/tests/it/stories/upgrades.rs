@@ -4,10 +4,10 @@ use common::id::ApplicationId;
 use common::manifest::service::POSTGRES;
 use common::time::Span;
 use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
+use pacemaker_core::data::UpgradeOutcome;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::upgrades::MajorVersions;
-use pacemaker_core::services::UpgradeOutcome;
 
 use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
 use crate::world::{Behaviour, World};

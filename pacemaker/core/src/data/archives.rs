@@ -1,0 +1,210 @@
+//! Recording the archived write-ahead log of managed PostgreSQL servers.
+//!
+//! ```text
+//! Base ─► a new chain ─► Log, each minute with changes ─► the files of an hour are merged ─► after a week: dropped
+//! ```
+//! `archive_plans` says what the leader must archive next, and `recovery` turns a time into a backup. The files are
+//! stored like backups, and are deleted like them once they belong to no chain.
+
+pub(crate) mod plans;
+pub(crate) mod recovery;
+
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::archives::{Archive, Chain, LogHead};
+use crate::records::backups::{Backup, BackupLocation, Backups};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Records what the leader has archived or found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordArchive {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The event.
+    pub event: Box<ArchiveEvent>,
+}
+
+/// A change of an archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "its command boxes it")]
+pub enum ArchiveEvent {
+    /// A base backup begins a new chain.
+    Base {
+        /// The chain, with the base backup as its only file.
+        chain: Chain,
+        /// The position at which it continues.
+        head: LogHead,
+    },
+    /// More log continues the newest chain.
+    Log {
+        /// The head that it continues.
+        after: LogHead,
+        /// The stored log.
+        file: Backup,
+        /// True if it also contains the chain's unmerged files, and replaces them.
+        merges: bool,
+        /// The new head.
+        head: LogHead,
+    },
+    /// The server no longer has the log that would continue the newest chain.
+    Gap,
+    /// The newest chain ends, because the server has other data now, or backups were turned off.
+    Ended,
+    /// Why archiving fails; none if it works. Like every event, this also drops expired chains.
+    Status(Option<String>),
+    /// The index is in this object from now on.
+    Indexed(BackupLocation),
+    /// The index has these chains, which go further than those in the state.
+    Found(Vec<Chain>),
+}
+
+impl LogCommand for RecordArchive {
+    fn needs(&self) -> Option<Feature> {
+        let is_new = matches!(
+            *self.event,
+            ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_)
+        );
+        Some(if is_new {
+            Feature::ArchiveIndex
+        } else {
+            Feature::Archives
+        })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let file = match &*self.event {
+            ArchiveEvent::Base { chain, .. } => chain.files.first(),
+            ArchiveEvent::Log { file, .. } => Some(file),
+            ArchiveEvent::Gap | ArchiveEvent::Ended | ArchiveEvent::Status(_) => None,
+            ArchiveEvent::Indexed(location) => {
+                change.state.record_object(location);
+                None
+            }
+            ArchiveEvent::Found(chains) => {
+                let mut files = chains.iter().flat_map(|chain| &chain.files);
+                files
+                    .clone()
+                    .try_for_each(|file| change.state.check_stored(&file.content, &file.place))?;
+                files.try_for_each(|file| change.record_file(Some(file)))?;
+                None
+            }
+        };
+        change.record_file(file)?;
+        if !change.state.has_archive(self.application, &self.service) {
+            return Ok(Outcome::Done);
+        }
+        let now = change.now();
+        if let Some(backups) = change.backups(self.application, &self.service) {
+            backups.archive.record(&self.event, now);
+            let expired = backups.expired_chains(now);
+            backups.archive.chains.drain(..expired);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl Transition<'_> {
+    /// Checks that a new file is still stored. If it is in a bucket, it is recorded, so that it is deleted even if it
+    /// came too late to be used.
+    pub(super) fn record_file(&mut self, file: Option<&Backup>) -> Result<(), Rejection> {
+        if let Some(file) = file {
+            self.state.check_stored(&file.content, &file.place)?;
+            self.state.record_object(&file.place);
+        }
+        Ok(())
+    }
+}
+
+impl Archive {
+    /// True if these chains reach a later time than its own.
+    #[must_use]
+    pub fn is_behind(&self, chains: &[Chain]) -> bool {
+        self.chains.last().map(Chain::until) < chains.last().map(Chain::until)
+    }
+
+    /// Ignores files that do not fit, because another task was faster.
+    fn record(&mut self, event: &ArchiveEvent, now: Timestamp) {
+        match event {
+            ArchiveEvent::Base { chain, head } => {
+                self.chains.push(chain.clone());
+                self.head = Some(head.clone());
+            }
+            ArchiveEvent::Log {
+                after,
+                file,
+                merges,
+                head,
+            } => {
+                let fits = self.head.as_ref() == Some(after);
+                if let Some(chain) = self.chains.last_mut().filter(|_| fits) {
+                    chain.unmerged = chain.unmerged.saturating_add(1);
+                    if *merges {
+                        let merged = std::mem::take(&mut chain.unmerged).saturating_sub(1);
+                        chain
+                            .files
+                            .truncate(chain.files.len().saturating_sub(merged));
+                    }
+                    chain.files.push(file.clone());
+                    self.head = Some(head.clone());
+                }
+            }
+            ArchiveEvent::Gap => (self.head, self.gap) = (None, Some(now)),
+            ArchiveEvent::Ended => self.head = None,
+            ArchiveEvent::Indexed(location) => self.index = Some(location.clone()),
+            ArchiveEvent::Found(chains) if self.is_behind(chains) => {
+                (self.chains, self.head) = (chains.clone(), None);
+            }
+            ArchiveEvent::Found(_) => {}
+            ArchiveEvent::Status(failure) => {
+                self.failure = failure
+                    .as_ref()
+                    .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+            }
+        }
+    }
+}
+
+impl Backups {
+    /// Counts the oldest chains that are too old, or exceed the limits. The newest one only expires if backups are
+    /// turned off, and none does during a recovery.
+    #[must_use]
+    pub fn expired_chains(&self, now: Timestamp) -> usize {
+        let chains = &self.archive.chains;
+        if self.archive.pending_recovery().is_some() {
+            return 0;
+        }
+        let is_old = |time: Timestamp| now.since(time) > RECOVERY_WINDOW;
+        let is_expired = |first: &usize| match chains.get(*first..) {
+            // A chain without changes ends early, but its data was current until the next one began.
+            Some(rest @ [_, next, ..]) => is_old(next.since()) || exceeds_limits(rest),
+            Some([last]) => self.schedule().is_none() && is_old(last.until()),
+            Some([]) | None => false,
+        };
+        (0..chains.len()).take_while(is_expired).count()
+    }
+}
+
+/// True if these chains are more than one service may have.
+pub(super) fn exceeds_limits(chains: &[Chain]) -> bool {
+    let files = chains.iter().flat_map(|chain| &chain.files);
+    files.clone().count() > ARCHIVE_FILES_MAX || bytes_on_pacemakers(files) > ARCHIVE_MAX_BYTES
+}
+
+pub(super) fn bytes_on_pacemakers<'a>(files: impl Iterator<Item = &'a Backup>) -> u64 {
+    let stored = files.filter(|file| file.place == BackupLocation::Pacemakers);
+    stored.map(|file| file.content.size).sum()
+}

@@ -1,0 +1,166 @@
+//! The next work on each archive, and the problems of archives.
+
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::POSTGRES;
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
+
+use super::{bytes_on_pacemakers, exceeds_limits};
+use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
+use crate::records::applications::Application;
+use crate::records::backups::Backup;
+use crate::records::backups::archives::Archive;
+use crate::services::servers::ServerState;
+use crate::state::State;
+
+/// The age of a server at which its archive begins. Before, it is usually busy with migrations or an import.
+const FIRST_BASE_AFTER: Span = Span::seconds(5 * 60);
+/// The shortest time between two base backups, unless a chain reaches its limits.
+const BASE_INTERVAL: Span = Span::seconds(24 * 60 * 60);
+/// Files that are merged into one: those of an hour of constant writes.
+const MERGED_FILES: usize = 60;
+/// Files are merged earlier when they have this size together, so that the result fits into a package.
+const MERGED_BYTES: u64 = 64 << 20;
+/// The time for which a gap is reported: long enough for someone to see it after a night.
+const GAP_REPORTED: Span = Span::seconds(24 * 60 * 60);
+
+/// The goal for the log of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArchiveGoal {
+    /// Archive it.
+    Archive,
+    /// Let the server delete it, because backups are turned off.
+    Release,
+    /// Nothing for now: the server is new, or is not running with its data.
+    Wait,
+}
+
+impl State {
+    /// The services that have a managed PostgreSQL server.
+    #[must_use]
+    pub fn archived_services(&self) -> Vec<(ApplicationId, ServiceName)> {
+        let servers = self.applications.values();
+        let served = servers.filter_map(|server| server.serves.as_ref());
+        let archived = served.filter(|one| self.has_archive(one.application, &one.service));
+        archived
+            .map(|one| (one.application, one.service.clone()))
+            .collect()
+    }
+
+    /// True for a service that has a managed PostgreSQL server.
+    pub(crate) fn has_archive(&self, application: ApplicationId, service: &ServiceName) -> bool {
+        let owner = self.applications.get(&application);
+        let mut services = owner.into_iter().flat_map(|owner| &owner.services);
+        let spec = services.find(|one| one.name == *service);
+        let kind = spec.and_then(|spec| self.kind_of(application, spec));
+        self.supports(Feature::Archives)
+            && self.server_of(application, service).is_some()
+            && kind.is_some_and(|kind| kind.as_str() == POSTGRES)
+    }
+
+    /// The goal for the log of a service; none if it has no archive.
+    #[must_use]
+    pub fn archive_goal(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+        now: Timestamp,
+    ) -> Option<ArchiveGoal> {
+        if !self.has_archive(application, service) {
+            return None;
+        }
+        let owner = self.applications.get(&application)?;
+        let server = self.server_of(application, service)?;
+        let backups = owner.backups.get(service);
+        let mut versions = server.versions.values();
+        let is_settled = versions.any(|version| now.since(version.created) >= FIRST_BASE_AFTER)
+            || backups.is_some_and(|one| one.plan.is_some() || !one.archive.is_blank());
+        let is_running = matches!(self.server_state(application, service), ServerState::Running { .. })
+            && server.data_node.is_some_and(|node| !self.is_silent(node))
+            && !owner.is_held && !server.is_held
+            // The empty server that replaces a lost one must not displace the archive.
+            && self.loss_of(owner, service).is_none();
+        Some(if !is_running || !is_settled {
+            ArchiveGoal::Wait
+        } else if self.schedule_of(owner, service).is_some() {
+            ArchiveGoal::Archive
+        } else {
+            ArchiveGoal::Release
+        })
+    }
+
+    /// The bytes of all archives that pacemakers keep.
+    #[must_use]
+    pub fn archived_bytes(&self) -> u64 {
+        let all = self.all_backups();
+        bytes_on_pacemakers(all.flat_map(|(_, _, backups)| backups.archive.files()))
+    }
+}
+
+impl Archive {
+    /// True if a new chain must begin. A base backup is only worth its space once the log is larger.
+    #[must_use]
+    pub fn needs_base(&self, now: Timestamp) -> bool {
+        let chain = self.chains.last().filter(|_| self.head.is_some());
+        let Some((base, log)) = chain.and_then(|chain| chain.files.split_first()) else {
+            return true;
+        };
+        let age = now.since(base.at);
+        age >= RECOVERY_WINDOW
+            || (age >= BASE_INTERVAL && bytes(log) >= base.content.size)
+            // So that the previous chain fits next to the new one for a while.
+            || log.len() >= ARCHIVE_FILES_MAX / 2
+            || bytes_on_pacemakers(log.iter()) >= ARCHIVE_MAX_BYTES / 4
+    }
+
+    /// True if the newest chain alone exceeds the limits, which happens if no base backup succeeds.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        let newest = self.chains.last().map(std::slice::from_ref);
+        newest.is_some_and(exceeds_limits)
+    }
+
+    /// The files that the next one must contain and replace. A recovery may still read them.
+    #[must_use]
+    pub fn files_to_merge(&self) -> &[Backup] {
+        let chain = self.chains.last();
+        let unmerged = chain.and_then(|chain| {
+            let first = chain.files.len().saturating_sub(chain.unmerged);
+            chain.files.get(first..)
+        });
+        let is_due =
+            |files: &&[Backup]| files.len() >= MERGED_FILES || bytes(files) >= MERGED_BYTES;
+        let due = unmerged.filter(|_| self.pending_recovery().is_none());
+        due.filter(is_due).unwrap_or_default()
+    }
+}
+
+fn bytes(files: &[Backup]) -> u64 {
+    files.iter().map(|file| file.content.size).sum()
+}
+
+impl Application {
+    /// One sentence for each archive that fails, and for each recent gap.
+    pub(crate) fn problems_of_archives(&self, now: Timestamp) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (service, backups) in &self.backups {
+            let Archive { failure, gap, .. } = &backups.archive;
+            problems.extend(failure.as_ref().map(|reason| {
+                let reason = reason
+                    .lines()
+                    .next()
+                    .unwrap_or_default()
+                    .trim_end_matches('.');
+                format!("Could not archive `{service}` for point-in-time recovery: {reason}.")
+            }));
+            let recent = gap.filter(|at| now.since(*at) < GAP_REPORTED);
+            problems.extend(recent.map(|at| {
+                format!(
+                    "The server of `{service}` deleted log that was not archived yet, which was noticed {} ago. `pm service show` lists the times that can still be recovered.",
+                    now.since(at).rounded()
+                )
+            }));
+        }
+        problems
+    }
+}

@@ -1,0 +1,260 @@
+//! Point-in-time recovery: the archive of a service and a time become a backup.
+//!
+//! ```text
+//! OrderRecovery ─► a heart replays the log and dumps the database ─► NoteRecovery: one more backup, for a week
+//! ```
+//! A recovery never touches the live data, so it runs next to the orders of `backups`.
+
+use common::api::backups::BackupReason;
+use common::api::recovery::{ArchiveView, RecoveryView, RecoveryWindow};
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::job::JobKind;
+use common::manifest::service::{POSTGRES, server};
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::plans::ArchiveGoal;
+use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::archives::Archive;
+use crate::records::backups::{Backup, Backups};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::services::check_service;
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Orders a backup of the data that a service had at an earlier time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderRecovery {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The time.
+    pub to: Timestamp,
+}
+
+/// Records the outcome of a recovery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordRecovery {
+    /// The recovery.
+    pub order: OrderRecovery,
+    /// The backup, which has no number yet, or the reason for a failure.
+    pub outcome: Result<Box<Backup>, String>,
+}
+
+impl LogCommand for OrderRecovery {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Archives)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!(
+            "recovered `{}` as of {} into a backup",
+            self.service, self.to
+        );
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    /// Repeating the request while the same time is being recovered changes nothing.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (service, to, now) = (&self.service, self.to, change.now());
+        let view = change.state.archive_view(self.application, service, now)?;
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
+        if let Some(reason) = view.unavailable {
+            return refuse(reason);
+        }
+        if to > now {
+            return refuse(format!(
+                "{to} is in the future: the cluster's time is {now}"
+            ));
+        }
+        if !view.windows.iter().any(|window| window.contains(to)) {
+            return refuse(format!(
+                "the archive of `{service}` does not contain {to}: `pm service show` lists the times that it has"
+            ));
+        }
+        let backups = change.state.backups_of(self.application, service);
+        match backups.and_then(|backups| backups.archive.pending_recovery()) {
+            Some(pending) if pending.to == to => return Ok(Outcome::Done),
+            Some(pending) => {
+                let reason = format!(
+                    "`{service}` is being recovered to {}: try again when that has finished",
+                    pending.to
+                );
+                return Err(RejectionCode::Busy.with(reason));
+            }
+            None => {}
+        }
+        let by = change.by.clone();
+        if let Some(backups) = change.backups(self.application, service) {
+            backups.archive.recovery = Some(RecoveryView {
+                to,
+                by,
+                backup: None,
+                failure: None,
+            });
+        }
+        change.begin_data_job(JobKind::Restore, self.application, service, None);
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RecordRecovery {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Archives)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (order, now, protocol) = (&self.order, change.now(), change.state.protocol);
+        change.record_file(self.outcome.as_deref().ok())?;
+        let backups = change.state.backups_of(order.application, &order.service);
+        let pending = backups.and_then(|backups| backups.archive.pending_recovery());
+        if let Some(pending) = pending.filter(|pending| pending.to == order.to).cloned()
+            && let Some(backups) = change.backups(order.application, &order.service)
+        {
+            backups.end_recovery(pending, self, now);
+            backups.prune(protocol);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl Backups {
+    fn end_recovery(
+        &mut self,
+        mut recovery: RecoveryView,
+        result: &RecordRecovery,
+        now: Timestamp,
+    ) {
+        match &result.outcome {
+            Ok(backup) => {
+                self.last = self.last.saturating_add(1);
+                let backup = Backup {
+                    number: self.last,
+                    by: recovery.by.clone(),
+                    expires: Some(now.after(REPLACED_DATA_KEPT)),
+                    occasion: Some(BackupReason::Recovery),
+                    ..Backup::clone(backup)
+                };
+                // Last, whatever its time, because earlier recoveries must make room for it.
+                self.kept.push(backup);
+                recovery.backup = Some(self.last);
+            }
+            Err(reason) => recovery.failure = Some(truncate(reason, MESSAGE_MAX_BYTES)),
+        }
+        self.archive.recovery = Some(recovery);
+    }
+}
+
+impl Archive {
+    /// The times of all chains, joined where they overlap.
+    fn windows(&self) -> Vec<RecoveryWindow> {
+        let mut windows: Vec<RecoveryWindow> = Vec::new();
+        for chain in &self.chains {
+            match windows.last_mut() {
+                Some(last) if chain.since() <= last.until => last.until = chain.until(),
+                Some(_) | None => windows.push(RecoveryWindow {
+                    from: chain.since(),
+                    until: chain.until(),
+                    is_open: false,
+                }),
+            }
+        }
+        windows
+    }
+}
+
+impl State {
+    /// The archive of a service, as the API shows it.
+    ///
+    /// # Errors
+    /// If there is no such service.
+    pub fn archive_view(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+        now: Timestamp,
+    ) -> Result<ArchiveView, Rejection> {
+        let owner = self.find_application(application)?;
+        check_service(owner, service)?;
+        let blank = Archive::default();
+        let backups = owner.backups.get(service);
+        let archive = backups.map_or(&blank, |backups| &backups.archive);
+        let goal = self.archive_goal(application, service, now);
+        let mut windows = archive.windows();
+        if let Some(last) = windows.last_mut() {
+            last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
+        }
+        let reason = match goal {
+            None if !self.supports(Feature::Archives) => "upgrade all pacemakers first",
+            None if owner.borrowed.contains_key(service) => {
+                "recover it in the application that it belongs to"
+            }
+            None => "only a PostgreSQL server that the cluster runs has an archive",
+            Some(ArchiveGoal::Release) => "backups are turned off",
+            Some(_) => "the archive has not begun yet; it begins a few minutes after the server",
+        };
+        let unavailable = format!("point-in-time recovery is not available: {reason}");
+        Ok(ArchiveView {
+            latest: windows.last().map(|last| {
+                if last.is_open && archive.failure.is_none() {
+                    now
+                } else {
+                    last.until
+                }
+            }),
+            job: self.job_of_order(application, service, None),
+            unavailable: windows.is_empty().then_some(unavailable),
+            windows,
+            bytes: archive.files().map(|file| file.content.size).sum(),
+            failure: archive.failure.clone(),
+            recovery: archive.recovery.clone(),
+        })
+    }
+
+    /// The recoveries that are in progress.
+    #[must_use]
+    pub fn pending_recoveries(&self) -> Vec<OrderRecovery> {
+        let all = self
+            .all_backups()
+            .filter_map(|(application, service, backups)| {
+                Some(OrderRecovery {
+                    application: application.id,
+                    service: service.clone(),
+                    to: backups.archive.pending_recovery()?.to,
+                })
+            });
+        all.collect()
+    }
+
+    /// The nodes that can replay the log of a major version. The server's own node is first, because it has the
+    /// extensions that the database uses.
+    #[must_use]
+    pub fn replay_nodes(&self, order: &OrderRecovery, major: u32) -> Vec<NodeId> {
+        let (kind, major) = (server(POSTGRES), major.to_string());
+        let capable = self.nodes.values().filter(|node| {
+            let mut runtimes = node.node.description.runtimes.iter();
+            let has_programs = runtimes.any(|(name, versions)| {
+                kind.is_some_and(|kind| kind.runtime == name.as_str())
+                    && (versions.iter()).any(|one| one.split('.').next() == Some(&major))
+            });
+            has_programs && node.takes_commands()
+        });
+        let mut capable: Vec<NodeId> = capable.map(|node| node.node.id).collect();
+        let server_node = self.server_of(order.application, &order.service);
+        let server_node = server_node.and_then(|server| server.data_node);
+        capable.sort_by_key(|node| Some(*node) != server_node);
+        // An upgrade uses programs that were installed after the agent described its node.
+        let undescribed =
+            server_node.filter(|node| !capable.contains(node) && !self.is_silent(*node));
+        capable.extend(undescribed);
+        capable
+    }
+}

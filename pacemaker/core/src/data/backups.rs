@@ -1,0 +1,345 @@
+//! Making and restoring backups of services.
+//!
+//! ```text
+//! OrderBackup ──► wanted ──wanted_backups──► the leader has a client of the service do it ──► NoteBackup
+//! ```
+//! An order stays until its outcome is recorded. If the leader dies before that, the next one carries it out again.
+//! The bytes are packages, which pacemakers keep while they are referenced here. `backup_results` records the outcome.
+//! Data that a restore replaced is kept
+//! next to the live data (`replaced`). A backup becomes due by a schedule (`backup_plans`), at night (`nightly`), or
+//! before a deletion (`final_backups`), and is then tested (`test_restores`).
+
+pub(crate) mod adoption;
+pub(crate) mod buckets;
+pub(crate) mod cluster;
+mod failing;
+pub(crate) mod final_backups;
+pub(crate) mod nightly;
+pub(crate) mod plans;
+pub(crate) mod replaced;
+pub(crate) mod results;
+pub(crate) mod sets;
+pub(crate) mod test_restores;
+pub(crate) mod uploads;
+
+use common::api::backups::BackupReason;
+use common::api::services::OrderView;
+use common::assignment::PackageReference;
+use common::id::{ApplicationId, PluginName, ServiceName};
+use common::job::JobKind;
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::backups::{Backup, BackupLocation, BackupOrder};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
+use crate::records::services::ServiceReference;
+use crate::state::State;
+use crate::transition::Transition;
+
+/// An order, with its application and service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DueBackup {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The order.
+    pub order: BackupOrder,
+}
+
+/// Orders a backup, or the restore of one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderBackup {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The action.
+    pub task: BackupTask,
+    /// The service that the backup belongs to, if it is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub of: Option<ServiceReference>,
+}
+
+/// The actions on the data of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupTask {
+    /// Make a backup.
+    Make,
+    /// Make a backup that is kept for a week.
+    MakeFor(BackupReason),
+    /// Replace the service's data with this backup, or with the latest if none is given.
+    Restore(Option<u64>),
+    /// Move the tables of an import into the live data. They were loaded next to it under this number.
+    Import(u64),
+}
+
+impl LogCommand for OrderBackup {
+    fn needs(&self) -> Option<Feature> {
+        let is_import = matches!(self.task, BackupTask::Import(_));
+        let is_new = is_import || self.of.is_some();
+        Some(if matches!(self.task, BackupTask::MakeFor(_)) {
+            Feature::TemporaryBackups
+        } else if is_new {
+            Feature::ReplacedData
+        } else {
+            Feature::Backups
+        })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = match self.task {
+            BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),
+            BackupTask::Restore(_) => format!("restored a backup of `{}`", self.service),
+            // The import was already added when it began.
+            BackupTask::Import(_) => return None,
+        };
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    /// Repeating the request while the same action is running changes nothing.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            application,
+            service,
+            task,
+            of,
+        } = self;
+        let state = &*change.state;
+        let known = state.find_application(*application)?;
+        // The only backups of a managed server itself are the files from before a takeover.
+        if known.serves.is_none() || of.is_some() || !matches!(task, BackupTask::Restore(Some(_))) {
+            state.check_backed_up(known, service)?;
+        }
+        state.check_not_moving(known, service)?;
+        let mut order = BackupOrder::default();
+        match *task {
+            BackupTask::Make => {}
+            BackupTask::MakeFor(occasion) => order.occasion = Some(occasion),
+            BackupTask::Restore(number) => {
+                order.restore = Some(match of {
+                    Some(of) => state.backup_of_other(known, service, of, number)?,
+                    None if number.is_none() => state.default_source(known, service)?,
+                    None => state.backup(*application, service, number)?,
+                });
+            }
+            BackupTask::Import(number) => order.import = Some(number),
+        }
+        // Only a stored backup can replace lost data. A new backup would be empty, and could displace a good one.
+        if !order.restore.as_ref().is_some_and(Backup::is_stored) {
+            state.check_not_lost(known, service)?;
+        }
+        if !known.is_new_order(service, &order)? {
+            return Ok(Outcome::Done);
+        }
+        if order.restore.is_some() {
+            state.check_restorable(known, service)?;
+            change.place_lost_data(*application, service)?;
+        }
+        change.submit_order(*application, service, order);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Application {
+    /// False if the same action is already running for the service. Refuses the order if another one is.
+    pub(super) fn is_new_order(
+        &self,
+        service: &ServiceName,
+        order: &BackupOrder,
+    ) -> Result<bool, Rejection> {
+        let backups = self.backups.get(service);
+        let Some(wanted) = backups.and_then(|backups| backups.wanted.as_ref()) else {
+            return Ok(true);
+        };
+        let repeated = BackupOrder {
+            order: wanted.order,
+            by: wanted.by.clone(),
+            stage: wanted.stage,
+            ..order.clone()
+        };
+        if repeated == *wanted {
+            return Ok(false);
+        }
+        let action = wanted.describe();
+        let reason = format!(
+            "`{service}` is busy: {action}. Try again when it has finished, or abort its job, which `pm job list` shows"
+        );
+        Err(RejectionCode::Busy.with(reason))
+    }
+}
+
+impl Transition<'_> {
+    /// Gives an order its number and its author, and makes it the present one.
+    pub(super) fn submit_order(
+        &mut self,
+        id: ApplicationId,
+        service: &ServiceName,
+        order: BackupOrder,
+    ) {
+        let by = self.by.clone();
+        // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
+        let keeps_replaced = self.state.supports(Feature::ReplacedData);
+        let minimum = if keeps_replaced { self.now().0 } else { 0 };
+        let kind = match order.task() {
+            OrderView::BackUp => JobKind::Backup,
+            OrderView::Restore => JobKind::Restore,
+            OrderView::Move => JobKind::Move,
+        };
+        if let Some(backups) = self.backups(id, service) {
+            backups.orders = backups.orders.saturating_add(1).max(minimum);
+            backups.wanted = Some(BackupOrder {
+                order: backups.orders,
+                by,
+                ..order
+            });
+            let number = backups.orders;
+            self.begin_data_job(kind, id, service, Some(number));
+        }
+    }
+}
+
+impl BackupOrder {
+    fn describe(&self) -> &'static str {
+        match (&self.restore, self.import) {
+            (Some(_), _) => "a backup is being restored",
+            (None, Some(_)) => "an import is being moved into place",
+            (None, None) => "a backup is being made",
+        }
+    }
+
+    /// The action, as the API shows it.
+    pub(crate) fn task(&self) -> OrderView {
+        match (&self.moves, &self.restore, self.import) {
+            (Some(_), _, _) => OrderView::Move,
+            // Older clients know no other value.
+            (None, Some(_), _) | (None, None, Some(_)) => OrderView::Restore,
+            (None, None, None) => OrderView::BackUp,
+        }
+    }
+}
+
+impl State {
+    /// The orders that are pending.
+    #[must_use]
+    pub fn wanted_backups(&self) -> Vec<DueBackup> {
+        let all = self.applications.values().flat_map(|application| {
+            application.backups.iter().filter_map(|(service, backups)| {
+                Some(DueBackup {
+                    application: application.id,
+                    service: service.clone(),
+                    order: backups.wanted.clone()?,
+                })
+            })
+        });
+        all.collect()
+    }
+
+    /// Refuses bytes that are no longer where they were written.
+    ///
+    /// # Errors
+    /// Says what is gone.
+    pub fn check_stored(
+        &self,
+        content: &PackageReference,
+        location: &BackupLocation,
+    ) -> Result<(), Rejection> {
+        match location {
+            BackupLocation::Bucket { number, .. } if !self.buckets.known.contains_key(number) => {
+                Err(stale("backups are now kept in another bucket"))
+            }
+            BackupLocation::Pacemakers if self.package(&content.digest).is_none() => {
+                let reason = format!("package {} is not in the store", content.digest);
+                Err(RejectionCode::PackageNotFound.with(reason))
+            }
+            BackupLocation::Pacemakers
+            | BackupLocation::Bucket { .. }
+            | BackupLocation::Archive
+            | BackupLocation::Beside { .. } => Ok(()),
+        }
+    }
+
+    /// Refuses a restore that has no machine to run on.
+    pub(super) fn check_restorable(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Result<(), Rejection> {
+        let silent = self
+            .silent_machine(application, service)
+            .filter(|_| self.supports(Feature::DataJobs));
+        if let Some(reason) = silent {
+            return Err(RejectionCode::NotOffered.with(reason));
+        }
+        self.check_new_node(application, service)
+    }
+
+    /// Refuses a service whose files are being moved.
+    pub(super) fn check_not_moving(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Result<(), Rejection> {
+        if !self.is_moving(application, service) {
+            return Ok(());
+        }
+        let reason = format!(
+            "`{service}` is being moved to another machine or upgraded: wait until it has finished"
+        );
+        Err(RejectionCode::Busy.with(reason))
+    }
+
+    /// The kind of an application's service with this name.
+    pub(crate) fn kind_by_name(
+        &self,
+        application: &Application,
+        name: &ServiceName,
+    ) -> Option<PluginName> {
+        let mut services = application.services.iter();
+        let service = services.find(|one| one.name == *name)?;
+        self.kind_of(application.id, service)
+    }
+
+    /// A backup of another service, if it is of the same kind.
+    fn backup_of_other(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+        of: &ServiceReference,
+        number: Option<u64>,
+    ) -> Result<Backup, Rejection> {
+        let other = self.find_application(of.application)?;
+        let kinds = [
+            self.kind_by_name(application, service),
+            self.kind_by_name(other, &of.service),
+        ];
+        if kinds[0].is_none() || kinds[0] != kinds[1] {
+            let reason = format!(
+                "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
+                application.name, of.service, other.name
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        self.stored_backup(of.application, &of.service, number)
+    }
+
+    /// A backup that can be restored in another place than where it is.
+    pub(super) fn stored_backup(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+        number: Option<u64>,
+    ) -> Result<Backup, Rejection> {
+        let backup = self.backup(application, service, number)?;
+        if backup.is_stored() {
+            return Ok(backup);
+        }
+        let reason = format!(
+            "backup {} is next to the live data, and can only be restored in its place",
+            backup.number
+        );
+        Err(RejectionCode::Invalid.with(reason))
+    }
+}

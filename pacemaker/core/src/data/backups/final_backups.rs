@@ -1,0 +1,222 @@
+//! Final backups: a deletion begins with a backup of each service, which outlives the service by a week.
+//!
+//! ```text
+//! a deletion's first step ─► orders ─► the service is removed ─► State::final_backups ─ a week ─► ExpireFinalBackups
+//!                                                                  └─► a new service with the same names has it
+//! ```
+//! `pm app undelete` restores them.
+
+use common::api::backups::BackupReason;
+use common::id::{ApplicationId, ServiceName};
+use common::job::{JobFailure, JobKind};
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::backups::{Backup, BackupOrder, Backups, FinalBackup};
+use crate::records::jobs::FINAL_BACKUP_STEP;
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Drops the backups of deleted services that have been kept long enough.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpireFinalBackups {}
+
+impl LogCommand for ExpireFinalBackups {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::TemporaryBackups)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let now = Some(change.now());
+        change
+            .state
+            .final_backups
+            .retain(|one| one.backup.expires > now);
+        change.state.deleted.retain(|one| Some(one.expires) > now);
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// True if a backup of a deleted service has been kept long enough.
+    #[must_use]
+    pub fn has_expired_final_backups(&self, now: Timestamp) -> bool {
+        let mut all = self.final_backups.iter();
+        all.any(|one| one.backup.expires <= Some(now))
+            || self.deleted.iter().any(|one| one.expires <= now)
+    }
+
+    /// True if a service is backed up before it is deleted.
+    #[must_use]
+    pub fn needs_final_backup(&self, application: ApplicationId, service: &ServiceName) -> bool {
+        self.supports(Feature::TemporaryBackups) && self.can_back_up(application, service)
+    }
+
+    /// The services that are backed up before their application is deleted.
+    fn final_backup_services(&self, application: &Application) -> Vec<ServiceName> {
+        let names = application.services.iter().map(|one| &one.name);
+        let names = names.filter(|name| self.needs_final_backup(application.id, name));
+        names.cloned().collect()
+    }
+
+    /// True if the deletion of an application begins with backups. Refuses it while they cannot be ordered.
+    pub(crate) fn check_final_backups(&self, application: &Application) -> Result<bool, Rejection> {
+        let services = self.final_backup_services(application);
+        for service in &services {
+            self.check_not_moving(application, service)?;
+            let backups = application.backups.get(service);
+            let wanted = backups.and_then(|backups| backups.wanted.as_ref());
+            // The final backup takes the place of a scheduled one, whose data may be hours old by now.
+            let is_scheduled = wanted.is_some_and(BackupOrder::is_scheduled_backup);
+            if !is_scheduled {
+                application.is_new_order(service, &final_order())?;
+            }
+        }
+        Ok(!services.is_empty())
+    }
+
+    /// True from the request to delete an application until it is gone.
+    pub(super) fn is_being_deleted(&self, application: &Application) -> bool {
+        let job = self.running_job(application);
+        job.is_some_and(|record| record.job.kind == JobKind::Delete)
+    }
+}
+
+fn final_order() -> BackupOrder {
+    BackupOrder {
+        occasion: Some(BackupReason::Deletion),
+        ..BackupOrder::default()
+    }
+}
+
+impl Application {
+    /// The services whose final backup is being made.
+    pub(crate) fn awaited_backups(&self) -> impl Iterator<Item = &ServiceName> {
+        self.backups.iter().filter_map(|(service, backups)| {
+            let occasion = backups.wanted.as_ref()?.occasion;
+            (occasion == Some(BackupReason::Deletion)).then_some(service)
+        })
+    }
+}
+
+impl Backups {
+    /// The backups that outlive their service: the newest, and those from earlier deletions. Deleting a new, empty
+    /// service must not drop the backup of the one before.
+    fn surviving_backups(&self, now: Timestamp) -> Vec<Backup> {
+        let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
+        let mut all = self.kept.iter();
+        let newest = all.rfind(|backup| backup.expires.is_none() || is_final(backup));
+        let newest = newest
+            .filter(|backup| !is_final(backup))
+            .map(|backup| Backup {
+                occasion: Some(BackupReason::Deletion),
+                expires: Some(now.after(REPLACED_DATA_KEPT)),
+                ..backup.clone()
+            });
+        let earlier = self.kept.iter().filter(|backup| is_final(backup));
+        earlier.cloned().chain(newest).collect()
+    }
+}
+
+impl Transition<'_> {
+    /// Orders a backup of each service of an application that is about to be deleted.
+    pub(crate) fn order_final_backups(&mut self, id: ApplicationId) {
+        let application = self.state.applications.get(&id);
+        let services = application.map(|one| self.state.final_backup_services(one));
+        for service in services.unwrap_or_default() {
+            self.submit_order(id, &service, final_order());
+        }
+    }
+
+    /// Ends a deletion whose backup failed, unless the data has turned out to be gone anyway.
+    pub(super) fn fail_deletion(&mut self, id: ApplicationId, service: &ServiceName, reason: &str) {
+        let Some(application) = self.state.applications.get(&id) else {
+            return;
+        };
+        let job = self.state.running_job(application);
+        let job = job
+            .filter(|job| job.job.kind == JobKind::Delete && job.step() == Some(FINAL_BACKUP_STEP));
+        let Some(job) = job.filter(|_| self.state.can_back_up(id, service)) else {
+            return;
+        };
+        let failure = JobFailure::new(
+            FINAL_BACKUP_STEP,
+            "backup_failed",
+            format!(
+                "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",
+                truncate(reason, MESSAGE_MAX_BYTES).trim_end_matches('.'),
+                application.name
+            ),
+        );
+        let job = job.job.id;
+        self.end_and_undo(job, Some(failure));
+    }
+
+    /// Keeps the last backup of each selected service, which is about to be removed from its application.
+    pub(crate) fn keep_final_backups(
+        &mut self,
+        id: ApplicationId,
+        is_selected: impl Fn(&ServiceName) -> bool,
+    ) {
+        let (now, state) = (self.now(), &*self.state);
+        let application = state.applications.get(&id);
+        let Some(application) = application.filter(|_| state.supports(Feature::TemporaryBackups))
+        else {
+            return;
+        };
+        let mut retained = Vec::new();
+        for (service, backups) in application
+            .backups
+            .iter()
+            .filter(|(name, _)| is_selected(name))
+        {
+            retained.extend(
+                backups
+                    .surviving_backups(now)
+                    .into_iter()
+                    .map(|backup| FinalBackup {
+                        workspace: application.workspace,
+                        application: application.name.clone(),
+                        service: service.clone(),
+                        kind: state.kind_by_name(application, service),
+                        backup,
+                    }),
+            );
+        }
+        let all = &mut self.state.final_backups;
+        all.extend(retained);
+        all.drain(..all.len().saturating_sub(FINAL_BACKUPS_MAX));
+    }
+
+    /// Gives the services of an application the backups of deleted ones with the same names and kinds.
+    pub(crate) fn inherit_final_backups(&mut self, id: ApplicationId) {
+        let all = std::mem::take(&mut self.state.final_backups);
+        let state = &*self.state;
+        let is_inherited = |one: &FinalBackup| {
+            state.applications.get(&id).is_some_and(|heir| {
+                let kind = state.kind_by_name(heir, &one.service);
+                heir.workspace == one.workspace
+                    && heir.name.is_same(one.application.as_str())
+                    && kind.is_some()
+                    && (one.kind.is_none() || one.kind == kind)
+            })
+        };
+        let (inherited, others): (Vec<_>, _) = all.into_iter().partition(is_inherited);
+        self.state.final_backups = others;
+        for one in inherited {
+            if let Some(backups) = self.backups(id, &one.service) {
+                backups.add(one.backup);
+            }
+        }
+    }
+}

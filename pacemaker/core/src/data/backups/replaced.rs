@@ -1,0 +1,107 @@
+//! Data that a restore or an import replaced. It stays next to the live data for a week, as one more backup.
+//!
+//! ```text
+//! NoteBackup ─► kept until `expires` ─► DeleteBackup ─► discarded ─► the leader deletes the data ─► RecordCleanup
+//! ```
+//! Nothing is deleted from a server before the state records the deletion.
+
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::data::backups::DueBackup;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::{BackupLocation, BackupOrder};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Deletes a backup, or replaced data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteBackup {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The number of the backup.
+    pub number: u64,
+}
+
+impl LogCommand for DeleteBackup {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::ReplacedData)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
+            self.application,
+            format!("deleted backup {} of `{}`", self.number, self.service),
+        ))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (application, service) = (self.application, &self.service);
+        change.state.find_application(application)?;
+        let backup = change
+            .state
+            .backup(application, service, Some(self.number))?;
+        let Some(backups) = change.backups(application, service) else {
+            return Ok(Outcome::Done);
+        };
+        let restored = backups
+            .wanted
+            .as_ref()
+            .and_then(|wanted| wanted.restore.as_ref());
+        if restored.is_some_and(|restored| restored.number == self.number) {
+            let reason = format!("backup {} of `{service}` is being restored", self.number);
+            return Err(RejectionCode::Busy.with(reason));
+        }
+        backups.kept.retain(|stored| stored.number != self.number);
+        // The alarm about a backup that failed its test ends with that backup.
+        backups
+            .tested
+            .take_if(|test| test.backup == self.number && test.failure.is_some());
+        if let BackupLocation::Beside { order, .. } = backup.place {
+            backups.discarded.insert(order);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// Replaced data that has been kept long enough.
+    #[must_use]
+    pub fn expired_backups(&self, now: Timestamp) -> Vec<DeleteBackup> {
+        let all = self
+            .all_backups()
+            .flat_map(|(application, service, backups)| {
+                let stored = backups.kept.iter();
+                let expired = stored.filter(|backup| backup.expires.is_some_and(|at| at <= now));
+                expired.map(|backup| DeleteBackup {
+                    application: application.id,
+                    service: service.clone(),
+                    number: backup.number,
+                })
+            });
+        all.collect()
+    }
+
+    /// Data next to the live data that must be deleted, with the orders that put it there.
+    #[must_use]
+    pub fn discarded_data(&self) -> Vec<DueBackup> {
+        let all = self.applications.values().flat_map(|application| {
+            application.backups.iter().flat_map(|(service, backups)| {
+                backups.discarded.iter().map(|order| DueBackup {
+                    application: application.id,
+                    service: service.clone(),
+                    order: BackupOrder {
+                        order: *order,
+                        ..BackupOrder::default()
+                    },
+                })
+            })
+        });
+        all.collect()
+    }
+}

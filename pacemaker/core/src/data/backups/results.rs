@@ -1,0 +1,233 @@
+//! Records the outcome of an order (`backups`): a new backup, replaced data, or a failure.
+
+use common::api::backups::BackupReason;
+use common::api::services::{EndedOrder, OrderView, RestoredData};
+use common::assignment::PackageReference;
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::{Feature, ProtocolVersion};
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::DueBackup;
+use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::{
+    Backup, BackupLocation, BackupOrder, BackupReadInfo, Backups, OrderStage,
+};
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Records the outcome of an order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordBackup {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The number of the order.
+    pub order: u64,
+    /// The content and location of a new backup, or the reason for a failure.
+    pub outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
+    /// The size of the service's data at that time, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_size: Option<u64>,
+    /// The time and consistency of a new backup's data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reading: Option<BackupReadInfo>,
+}
+
+impl LogCommand for RecordBackup {
+    fn needs(&self) -> Option<Feature> {
+        let is_next_to_live = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
+        let is_new = is_next_to_live || self.restored_size.is_some();
+        Some(if self.reading.is_some() {
+            Feature::DataJobs
+        } else if is_new {
+            Feature::ReplacedData
+        } else {
+            Feature::Backups
+        })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let application = change.state.applications.get(&self.application);
+        let backups = application.and_then(|known| known.backups.get(&self.service));
+        let wanted = backups.and_then(|backups| backups.wanted.as_ref());
+        let Some(wanted) = wanted.filter(|one| one.order == self.order) else {
+            return self.give_up(change);
+        };
+        let wanted = wanted.clone();
+        let (moves, occasion) = (wanted.moves, wanted.occasion);
+        let restores = wanted.restore.is_some() && wanted.copy.is_none();
+        if let Ok(Some((content, location))) = &self.outcome {
+            change.state.check_stored(content, location)?;
+            change.state.record_object(location);
+        }
+        if let Some(moves) = moves {
+            if change.state.supports(Feature::LiveMoves)
+                && self.outcome.is_ok()
+                && !change.state.is_node(moves.to)
+            {
+                return Err(stale("the target of the move was removed"));
+            }
+            self.record_move(change, moves);
+            return Ok(Outcome::Done);
+        }
+        let (now, protocol) = (change.now(), change.state.protocol);
+        if restores && self.outcome.is_ok() {
+            change.clear_loss(self.application, &self.service);
+        }
+        let Some(backups) = change.backups(self.application, &self.service) else {
+            return Ok(Outcome::Done);
+        };
+        backups.end_order(self, now, protocol);
+        if protocol.supports(Feature::DataJobs) && restores {
+            self.end_restore(change, &wanted);
+        }
+        if let (Some(BackupReason::Deletion), Err(reason)) = (occasion, &self.outcome) {
+            change.fail_deletion(self.application, &self.service, reason);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl RecordBackup {
+    /// The note about an order, without details.
+    #[must_use]
+    pub fn of(
+        due: &DueBackup,
+        outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
+    ) -> Self {
+        Self {
+            application: due.application,
+            service: due.service.clone(),
+            order: due.order.order,
+            outcome,
+            restored_size: None,
+            reading: None,
+        }
+    }
+
+    /// Lets the application run again. After a failure, gives up the loaded files and the rest of the set.
+    fn end_restore(&self, change: &mut Transition<'_>, order: &BackupOrder) {
+        let (id, service) = (self.application, &self.service);
+        if let Some(application) = change
+            .application(id)
+            .filter(|_| order.stage == Some(OrderStage::Holding))
+        {
+            application.is_held = application.has_holding_order();
+        }
+        let server = change.image_server(id, service);
+        let has_image_server = server.is_some();
+        if let Some(server) = server.filter(|_| order.is_switching()) {
+            server.is_held = false;
+        }
+        let Err(reason) = &self.outcome else {
+            return;
+        };
+        if (has_image_server || change.state.is_directory(id, service))
+            && let Some(backups) = change.backups(id, service)
+        {
+            backups.discarded.insert(order.loaded_number());
+        }
+        let others = change.state.rest_of_set(id, service, order);
+        for other in others.iter().filter(|other| !other.order.is_switching()) {
+            change.cancel_order(
+                other,
+                &format!("could not restore `{service}` of the same set: {reason}"),
+            );
+        }
+    }
+
+    /// Another leader was faster, or the service was removed. What was written for this order is recorded, so that it
+    /// is deleted like any other backup. An object that was to be adopted is older, and stays.
+    fn give_up(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if let Ok(Some((_, location))) = &self.outcome
+            && let BackupLocation::Bucket { key, .. } = location
+            && key.contains(&format!("/{}-", self.order))
+            && change.state.record_object(location)
+        {
+            return Ok(Outcome::Done);
+        }
+        Err(stale(format!("order {} has ended", self.order)))
+    }
+}
+
+impl Backups {
+    /// Records the outcome of the present order.
+    fn end_order(&mut self, result: &RecordBackup, now: Timestamp, protocol: ProtocolVersion) {
+        let wanted = self.wanted.take().unwrap_or_default();
+        let keeps_replaced = protocol.supports(Feature::ReplacedData);
+        let failure = result.outcome.as_ref().err();
+        let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+        if keeps_replaced && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
+            self.failure = failure.clone().map(|reason| (now, reason));
+        }
+        self.ended = Some(EndedOrder {
+            order: result.order,
+            at: now,
+            failure,
+            task: keeps_replaced.then(|| wanted.task()),
+            restored: wanted
+                .restore
+                .as_ref()
+                .filter(|_| protocol.supports(Feature::DataJobs) && result.outcome.is_ok())
+                .map(|source| RestoredData {
+                    backup: (source.place != BackupLocation::Archive).then_some(source.number),
+                    at: source.data_time(),
+                }),
+        });
+        let Ok(stored) = result.outcome.clone() else {
+            return;
+        };
+        if let Some(restored) = wanted.restore.as_ref().filter(|one| !one.is_stored()) {
+            // This data is now live.
+            self.kept.retain(|kept| kept.number != restored.number);
+        }
+        let Some((content, location)) = stored else {
+            return;
+        };
+        let has_replaced = wanted.restore.is_some() || wanted.import.is_some();
+        let is_temporary = has_replaced || wanted.occasion.is_some();
+        let adopted = wanted.adopts.map(|object| object.at);
+        let backup = Backup {
+            by: wanted.by,
+            restored_size: result.restored_size,
+            expires: (is_temporary && keeps_replaced).then(|| now.after(REPLACED_DATA_KEPT)),
+            occasion: wanted.occasion,
+            copy: wanted.copy,
+            reading: result.reading.clone().map(Box::new),
+            set: wanted.set.filter(|_| !has_replaced),
+            ..Backup::new(adopted.unwrap_or(now), content, location)
+        };
+        if has_replaced && backup.is_stored() {
+            // The import was copied from its place next to the live data.
+            self.discarded.insert(result.order);
+        }
+        self.add(backup);
+        if adopted.is_none() {
+            self.prune(protocol);
+        }
+    }
+
+    /// Numbers a backup, and adds it.
+    pub(crate) fn add(&mut self, backup: Backup) {
+        self.last = self.last.saturating_add(1);
+        // Only a backup that is older than the order that adds it, such as an adopted object, can precede others.
+        let is_older = self
+            .ended
+            .as_ref()
+            .is_some_and(|ended| backup.at < ended.at);
+        let newer = self.kept.iter().rev();
+        let newer = newer.take_while(|other| is_older && backup.at < other.at);
+        let position = self.kept.len().saturating_sub(newer.count());
+        let number = self.last;
+        self.kept.insert(position, Backup { number, ..backup });
+    }
+}

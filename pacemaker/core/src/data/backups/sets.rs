@@ -1,0 +1,214 @@
+//! Sets: backups of all services of an application, which are restored together.
+//!
+//! Databases are read before files, so that a row finds the upload that it names. A restore loads all of them before it
+//! replaces any (`switching`), and one failure before that ends the others.
+
+use std::collections::BTreeMap;
+
+use common::api::backups::BackupSet;
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use super::DueBackup;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::{BackupOrder, LastSet, OrderStage};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Orders a set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackUpSet {
+    /// The application.
+    pub application: ApplicationId,
+    /// True to leave out what cannot be backed up now, for a backup of the cluster.
+    pub is_for_cluster: bool,
+}
+
+/// Orders the restore of a set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreSet {
+    /// The application.
+    pub application: ApplicationId,
+    /// The number of the set; the last complete one if none is given.
+    pub set: Option<u64>,
+}
+
+impl LogCommand for BackUpSet {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::DataJobs)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
+            self.application,
+            "backed up all services",
+        ))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (state, id) = (&*change.state, self.application);
+        let application = state.find_application(id)?;
+        let names = application.services.iter().map(|one| one.name.clone());
+        let mut services: Vec<_> = names
+            .filter(|name| {
+                state.can_back_up(id, name) || state.loss_of(application, name).is_some()
+            })
+            .collect();
+        let last = application.last_set.as_ref();
+        let set = BackupSet {
+            number: last.map_or(1, |last| last.number.saturating_add(1)),
+            size: services.len(),
+            is_for_cluster: self.is_for_cluster,
+        };
+        let order = BackupOrder {
+            set: Some(set),
+            ..BackupOrder::default()
+        };
+        let check = |service: &ServiceName| {
+            state.check_not_lost(application, service)?;
+            state.check_not_moving(application, service)?;
+            application.is_new_order(service, &order).map(drop)
+        };
+        if self.is_for_cluster && services.iter().any(|service| check(service).is_ok()) {
+            services.retain(|service| check(service).is_ok());
+        }
+        services.iter().try_for_each(check)?;
+        if services.is_empty() {
+            let reason = format!(
+                "`{}` has no database or directory that can be backed up now",
+                application.name
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        change.order_set(
+            id,
+            services
+                .into_iter()
+                .map(|service| (service, order.clone()))
+                .collect(),
+        );
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RestoreSet {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::DataJobs)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        Some(AuditMessage::application(
+            self.application,
+            "restored a set of backups",
+        ))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (state, id) = (&*change.state, self.application);
+        let application = state.find_application(id)?;
+        let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
+        for (service, backups) in &application.backups {
+            for (set, backup) in backups
+                .real_backups()
+                .filter_map(|one| Some((one.set?, one)))
+            {
+                let order = BackupOrder {
+                    restore: Some(backup.clone()),
+                    set: Some(set),
+                    ..BackupOrder::default()
+                };
+                sets.entry(set.number)
+                    .or_default()
+                    .push((service.clone(), order));
+            }
+        }
+        sets.retain(|number, orders| {
+            self.set.is_none_or(|wanted| wanted == *number)
+                && orders
+                    .iter()
+                    .all(|(_, order)| order.set.is_some_and(|set| set.size == orders.len()))
+        });
+        let Some((_, orders)) = sets.pop_last() else {
+            let reason = format!(
+                "there is no such set, or one of its backups is missing: `pm service backup {} --all` makes one",
+                state.typed(id)
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        };
+        for (service, order) in &orders {
+            state.check_not_moving(application, service)?;
+            state.check_restorable(application, service)?;
+            if !application.is_new_order(service, order)? {
+                return Ok(Outcome::Done);
+            }
+        }
+        for (service, _) in &orders {
+            change.place_lost_data(id, service)?;
+        }
+        change.order_set(id, orders);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Transition<'_> {
+    fn order_set(&mut self, id: ApplicationId, orders: Vec<(ServiceName, BackupOrder)>) {
+        let services = orders.iter().map(|(service, _)| service.clone()).collect();
+        let number = orders
+            .iter()
+            .find_map(|(_, order)| order.set)
+            .map_or(0, |set| set.number);
+        for (service, order) in orders {
+            self.submit_order(id, &service, order);
+        }
+        if let Some(application) = self.application(id) {
+            let last = application.last_set.get_or_insert_default();
+            *last = LastSet {
+                number: last.number.max(number),
+                services,
+            };
+        }
+    }
+}
+
+impl State {
+    /// The other orders of an order's set that are in progress.
+    pub(crate) fn rest_of_set(
+        &self,
+        application: ApplicationId,
+        own: &ServiceName,
+        of: &BackupOrder,
+    ) -> Vec<DueBackup> {
+        let all = self
+            .applications
+            .get(&application)
+            .into_iter()
+            .flat_map(|one| &one.backups);
+        let others = all.filter(|(service, _)| *service != own && of.set.is_some());
+        others
+            .filter_map(|(service, backups)| {
+                let order = backups.wanted.clone().filter(|order| order.set == of.set)?;
+                Some(DueBackup {
+                    application,
+                    service: service.clone(),
+                    order,
+                })
+            })
+            .collect()
+    }
+
+    /// True while the backup of a directory waits for those of databases, or a loaded backup for the others.
+    #[must_use]
+    pub fn waits_for_set(&self, due: &DueBackup) -> bool {
+        if due.order.restore.is_some() {
+            return due.order.stage == Some(OrderStage::Loaded);
+        }
+        let is_directory = |one: &DueBackup| self.is_directory(one.application, &one.service);
+        is_directory(due)
+            && !self
+                .rest_of_set(due.application, &due.service, &due.order)
+                .iter()
+                .all(is_directory)
+    }
+}

@@ -1,0 +1,175 @@
+//! Test restores: which backups are due for one, and the record of the result. A backup that cannot be restored does not
+//! count as a backup.
+//!
+//! The newest backup of each service is tested as soon as it is made. Of a large one, only the schema is loaded then,
+//! and everything once a week.
+
+use common::api::backups::{TestDepth, TestRestore};
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::database;
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::{Backup, Backups};
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Up to this size, restoring everything takes seconds, so each backup is tested in full.
+const SMALL_BYTES: u64 = 100 << 20;
+/// A full test is due after this time, and waits for an idle machine for `IDLE_TIMEOUT`: together, a week.
+const FULL_INTERVAL: Span = Span::seconds(6 * 24 * 3_600);
+const IDLE_TIMEOUT: Span = Span::seconds(24 * 3_600);
+/// A failed test is repeated after this time, because its cause may have been a full disk.
+const RETRY_INTERVAL: Span = Span::seconds(6 * 3_600);
+
+/// A backup that should be tested.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DueTest {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The backup.
+    pub backup: Backup,
+    /// The part to restore.
+    pub depth: TestDepth,
+    /// True if the test should wait while the machine of the service is busy.
+    pub can_wait: bool,
+}
+
+/// Records the result of a test restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordTestRestore {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The result.
+    pub test: TestRestore,
+}
+
+impl LogCommand for RecordTestRestore {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::TemporaryBackups)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if change
+            .state
+            .backups_of(self.application, &self.service)
+            .is_none()
+        {
+            return Err(stale(format!("`{}` was deleted", self.service)));
+        }
+        let shortened = |text: &String| truncate(text, MESSAGE_MAX_BYTES);
+        let test = TestRestore {
+            contents: self.test.contents.as_ref().map(shortened),
+            failure: self.test.failure.as_ref().map(shortened),
+            ..self.test
+        };
+        if let Some(backups) = change.backups(self.application, &self.service) {
+            if test.failure.is_none() && test.depth == TestDepth::Full {
+                backups.proven = Some(test.clone());
+            }
+            backups.tested = Some(test);
+            backups.prune(Feature::TemporaryBackups.since());
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl Backups {
+    /// The last test, if it failed.
+    pub(crate) fn failed_test(&self) -> Option<&TestRestore> {
+        self.tested.as_ref().filter(|test| test.failure.is_some())
+    }
+
+    /// The number of the last backup that passed a full test.
+    pub(crate) fn last_good(&self) -> Option<u64> {
+        self.proven.as_ref().map(|test| test.backup)
+    }
+
+    /// The last test, and the last full one that succeeded, if that is another.
+    pub(crate) fn test_views(&self) -> Vec<TestRestore> {
+        let mut tests: Vec<TestRestore> = self.tested.iter().chain(&self.proven).cloned().collect();
+        tests.dedup();
+        tests
+    }
+
+    /// The test that the newest backup needs, and whether it can wait.
+    fn next_test(&self, has_schema: bool, now: Timestamp) -> Option<(&Backup, TestDepth, bool)> {
+        let newest = self.real_backups().next_back()?;
+        let is_untested = self
+            .tested
+            .as_ref()
+            .is_none_or(|test| test.backup != newest.number);
+        if let Some(failed) = self.failed_test() {
+            // Only a full test may end the alarm.
+            let is_due = is_untested || now.since(failed.at) >= RETRY_INTERVAL;
+            return is_due.then_some((newest, TestDepth::Full, false));
+        }
+        if newest.restored_size.unwrap_or(newest.content.size) <= SMALL_BYTES {
+            return is_untested.then_some((newest, TestDepth::Full, false));
+        }
+        if is_untested && has_schema {
+            return Some((newest, TestDepth::Schema, false));
+        }
+        let due = match &self.proven {
+            Some(proven) if proven.backup == newest.number => return None,
+            Some(proven) => proven.at.after(FULL_INTERVAL),
+            None => self.real_backups().next()?.at,
+        };
+        (now >= due).then_some((newest, TestDepth::Full, now < due.after(IDLE_TIMEOUT)))
+    }
+}
+
+impl State {
+    /// The backups that should be tested now.
+    #[must_use]
+    pub fn due_tests(&self, now: Timestamp) -> Vec<DueTest> {
+        if !self.supports(Feature::TemporaryBackups) {
+            return Vec::new();
+        }
+        let due = self
+            .all_backups()
+            .filter_map(|(application, service, backups)| {
+                let kind = self.kind_by_name(application, service)?;
+                let has_schema =
+                    database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
+                let (backup, depth, can_wait) = backups.next_test(has_schema, now)?;
+                self.may_test(application.id, service).then(|| DueTest {
+                    application: application.id,
+                    service: service.clone(),
+                    backup: backup.clone(),
+                    depth,
+                    can_wait,
+                })
+            });
+        due.collect()
+    }
+
+    /// False while the service is needed for something else. A test that is running then ends without a result.
+    #[must_use]
+    pub fn may_test(&self, id: ApplicationId, service: &ServiceName) -> bool {
+        self.applications.get(&id).is_some_and(|application| {
+            let backups = application.backups.get(service);
+            backups.is_some_and(|backups| backups.wanted.is_none())
+                && !self.is_being_deleted(application)
+                && self.silent_machine(application, service).is_none()
+                && !self.is_moving(application, service)
+                && self
+                    .server_of(id, service)
+                    .is_none_or(|server| server.upgrade.is_none())
+                && self.can_back_up(id, service)
+        })
+    }
+}

@@ -1,0 +1,118 @@
+//! What a backup, a restore or a move is waiting for. The leader waits for the same that `pm why` reports.
+
+use common::id::{JobId, ServiceName};
+
+use super::backups::DueBackup;
+use crate::records::applications::Application;
+use crate::records::backups::OrderStage;
+use crate::records::jobs::DataJob;
+use crate::services::ServerState;
+use crate::state::State;
+
+impl State {
+    /// The machine or server without which an order cannot proceed, and what to do about it.
+    #[must_use]
+    pub fn blocker_of(&self, due: &DueBackup) -> Option<String> {
+        let application = self
+            .applications
+            .get(&due.application)
+            .filter(|_| due.order.adopts.is_none())?;
+        if let Some(moves) = due.order.moves {
+            let silent = [moves.from, moves.to]
+                .into_iter()
+                .skip(moves.is_takeover.into())
+                .find(|node| !moves.has_arrived && self.is_silent(*node))?;
+            return Some(format!("{} does not respond", self.describe_node(silent)));
+        }
+        // Files can be copied while their server is down, and a restore may be what repairs it.
+        let server = self.image_server(due.application, &due.service);
+        let copies_files = server.is_some_and(|server| server.current.is_some());
+        self.silent_machine(application, &due.service).or_else(|| {
+            match self.server_state(due.application, &due.service) {
+                _ if copies_files => None,
+                ServerState::Waiting(reason) | ServerState::Failed(reason) => Some(reason),
+                ServerState::Absent | ServerState::Running { .. } => None,
+            }
+        })
+    }
+
+    /// The advice for a service whose only machine does not respond.
+    pub(crate) fn silent_machine(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Option<String> {
+        let (owner, _) = self.owner_of_files(application, service).ok()?;
+        let node = owner.data_node.filter(|node| {
+            self.is_node(*node) && self.is_silent(*node) && owner.replication.is_none()
+        })?;
+        let (application, service) = self.owning_service(application, service)?;
+        let advice = self.takeover_advice(owner).unwrap_or_else(|| {
+            let typed = self.typed(application.id);
+            format!("run `pm node remove {node}` and then `pm service restore {typed} {service}`")
+        });
+        Some(format!(
+            "the data of `{service}` is on {}, which does not respond: start that machine, or if it is lost for good, {advice}",
+            self.describe_node(node),
+        ))
+    }
+
+    fn describe_data_job(&self, job: &DataJob) -> String {
+        let service = &job.service;
+        let starting = || {
+            format!(
+                "waiting for the application to start: `pm why {}` says more",
+                self.typed(job.orders.application)
+            )
+        };
+        let Some(due) = self.order_of_job(job) else {
+            let server = self.applications.get(&job.orders.application);
+            return match (
+                job.order,
+                server.and_then(|one| one.wanted_standby()?.destination),
+            ) {
+                (None, _) => format!("replaying the archive of `{service}`"),
+                (_, Some(node)) => format!(
+                    "waiting for the standby of `{service}` on node {node} to catch up and take over"
+                ),
+                (_, None) => starting(),
+            };
+        };
+        if let Some(blocker) = self.blocker_of(&due) {
+            return format!("waiting: {blocker}");
+        }
+        match (due.order.moves, due.order.stage, &due.order.restore) {
+            _ if self.waits_for_set(&due) => "waiting for other services of the set".to_owned(),
+            (Some(moves), ..) if moves.has_arrived => starting(),
+            (Some(moves), ..) if moves.is_takeover => format!(
+                "waiting for all routers and peers to drop the old instances, and then putting the copy on node {} in place",
+                moves.to
+            ),
+            (_, Some(OrderStage::Holding), _) if !self.is_stopped(due.application) => {
+                format!("waiting for the processes that use `{service}` to stop")
+            }
+            (Some(moves), None, _) => format!(
+                "copying `{service}` to node {} while it is in use",
+                moves.to
+            ),
+            (Some(_), ..) => "copying the last changes".to_owned(),
+            (None, Some(_), _) => format!("putting the new data of `{service}` in place"),
+            (None, None, Some(backup)) => format!(
+                "loading the data that `{service}` had at {}",
+                backup.data_time()
+            ),
+            (None, None, None) => format!("copying the data of `{service}`"),
+        }
+    }
+
+    /// The running jobs on data.
+    pub fn data_jobs(&self) -> impl Iterator<Item = JobId> {
+        self.data_jobs.keys().copied()
+    }
+
+    /// What one of them is doing or waiting for.
+    #[must_use]
+    pub fn progress_of(&self, job: JobId) -> Option<String> {
+        Some(self.describe_data_job(self.data_jobs.get(&job)?))
+    }
+}

@@ -1,0 +1,192 @@
+//! The short last part of a restore or a move, in which the new data is put in place.
+//!
+//! ```text
+//! copying ─NoteLoaded─► (the rest of its set) ─► switching; for files, the application stops ─NoteBackup─► it resumes
+//! ```
+//!
+//! The same instances stop and start, so this needs no release and no free node. Routers hold the requests meanwhile.
+
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::FILESYSTEM;
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use crate::data::backups::DueBackup;
+use crate::instances::is_type_settled;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::{Application, VersionGoal};
+use crate::records::backups::OrderStage;
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Records that an order has copied the bulk of its data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordLoaded {
+    /// The application that has the order.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// The number of the order.
+    pub order: u64,
+    /// True to take this back: a move starts again, and its application runs meanwhile.
+    pub is_undone: bool,
+}
+
+impl RecordLoaded {
+    /// The note about an order.
+    #[must_use]
+    pub fn of(due: &DueBackup) -> Self {
+        Self {
+            application: due.application,
+            service: due.service.clone(),
+            order: due.order.order,
+            is_undone: false,
+        }
+    }
+}
+
+impl LogCommand for RecordLoaded {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::DataJobs)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    /// Repeating it changes nothing.
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let id = self.application;
+        let order = change.state.pending_order(id, &self.service, self.order);
+        let order = order.ok_or_else(|| stale(format!("order {} has ended", self.order)))?;
+        if self.is_undone {
+            if let Some(order) = change
+                .backups(id, &self.service)
+                .and_then(|one| one.wanted.as_mut())
+            {
+                order.stage = None;
+            }
+            if let Some(application) = change.application(id) {
+                application.is_held = application.has_holding_order();
+            }
+            return Ok(Outcome::Done);
+        }
+        if order.stage.is_some() {
+            return Ok(Outcome::Done);
+        }
+        let others = change.state.rest_of_set(id, &self.service, order);
+        if others.iter().any(|other| other.order.stage.is_none()) {
+            change.set_stage(id, &self.service, OrderStage::Loaded);
+            return Ok(Outcome::Done);
+        }
+        let services: Vec<_> = others
+            .iter()
+            .map(|other| &other.service)
+            .chain([&self.service])
+            .collect();
+        let holds = order.moves.is_some()
+            || services
+                .iter()
+                .any(|service| change.state.uses_directory(id, service));
+        for service in services {
+            change.set_stage(
+                id,
+                service,
+                if holds {
+                    OrderStage::Holding
+                } else {
+                    OrderStage::Switching
+                },
+            );
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// True for files, on a node or on shared storage.
+    #[must_use]
+    pub fn is_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
+        let kind = self
+            .applications
+            .get(&id)
+            .and_then(|one| self.kind_by_name(one, service));
+        kind.is_some_and(|kind| kind.as_str() == FILESYSTEM)
+    }
+
+    fn uses_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
+        let current = self
+            .applications
+            .get(&id)
+            .and_then(Application::current_version);
+        self.is_directory(id, service)
+            && current
+                .is_some_and(|version| version.spec.services.iter().any(|one| one.name == *service))
+    }
+}
+
+impl Application {
+    /// True while a restore or a move needs it stopped.
+    pub(crate) fn has_holding_order(&self) -> bool {
+        self.orders()
+            .any(|order| order.stage == Some(OrderStage::Holding))
+    }
+}
+
+impl Transition<'_> {
+    pub(crate) fn set_stage(
+        &mut self,
+        id: ApplicationId,
+        service: &ServiceName,
+        stage: OrderStage,
+    ) {
+        if let Some(order) = self
+            .backups(id, service)
+            .and_then(|one| one.wanted.as_mut())
+        {
+            order.stage = Some(stage);
+        }
+        if stage != OrderStage::Loaded
+            && let Some(server) = self.image_server(id, service)
+        {
+            (server.is_held, server.is_resuming) = (true, true);
+        }
+        if let Some(application) = self
+            .application(id)
+            .filter(|_| stage == OrderStage::Holding)
+        {
+            (application.is_held, application.is_resuming) = (true, true);
+            // They would go on writing to the old files, and report success.
+            self.end_runs(id);
+        }
+    }
+
+    /// Stops holding requests once the application runs again, or has evidently failed to.
+    pub(crate) fn end_resuming(&mut self, id: ApplicationId) {
+        let state = &*self.state;
+        let Some(application) = state
+            .applications
+            .get(&id)
+            .filter(|one| one.is_resuming && !one.is_held)
+        else {
+            return;
+        };
+        let is_done = state.is_missing_data(application)
+            || application.current_version().is_none_or(|version| {
+                let mut types = version.spec.instance_types.iter();
+                types.all(|spec| {
+                    let is_starting = version.goal == VersionGoal::Running
+                        && version.quantity(&spec.name) > 0
+                        && state.has_feasible_node(spec, &[])
+                        && !state
+                            .instances_of(version)
+                            .any(|one| one.assigned && one.instance_type == spec.name);
+                    !is_starting && is_type_settled(state, application, version, spec)
+                })
+            });
+        if is_done && let Some(application) = self.application(id) {
+            application.is_resuming = false;
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The asynchronous standby of files: of an application's directories, or of a managed server other than PostgreSQL.
+//!
+//! ```text
+//! Place ─► the leader copies the changes ─► Copied ─► … ─► the machine is lost ─► a user lets the copy take over
+//! ```
+//! All directories of an application are on one node, so they share one standby. `takeover` lets it continue, and
+//! rescues what the old machine has. `explain` has the words for users.
+
+mod explain;
+pub(crate) mod takeover;
+
+use common::assignment::copy_directory;
+use common::id::{ApplicationId, NodeId};
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::records::replication::{FileStandby, NodeCopy};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Records the leader's work on the standby of files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepFileStandby {
+    /// The application that has the files.
+    pub application: ApplicationId,
+    /// The step to record.
+    pub step: FileStandbyStep,
+}
+
+/// An event of a standby of files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileStandbyStep {
+    /// This node gets the changes from now on. A complete copy elsewhere stays until it has one too.
+    Place(NodeId),
+    /// This copy has all writes before this time.
+    Copied(NodeCopy, Timestamp),
+    /// A round has failed, for this reason.
+    Failed(String),
+}
+
+impl LogCommand for StepFileStandby {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::FileStandby)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let FileStandbyStep::Place(node) = self.step else {
+            return None;
+        };
+        let (user, service) = state.service_with_files(self.application)?;
+        let node = state.describe_node(node);
+        let text = format!("started a standby of `{service}` on {node}");
+        Some(AuditMessage::application(user, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (id, number) = (self.application, change.index().0);
+        let Some((_, record)) = change.state.active_standby(id) else {
+            return Err(stale("the standby gets no changes now"));
+        };
+        let mut record = record.clone();
+        match &self.step {
+            FileStandbyStep::Place(node) if change.state.nodes_for_files(id).contains(node) => {
+                let existing = record.copies().find(|copy| copy.node == *node);
+                let node = *node;
+                record.target = Some(existing.unwrap_or(NodeCopy { node, number }));
+            }
+            FileStandbyStep::Copied(copy, at) if record.target == Some(*copy) => {
+                (record.complete, record.trouble) = (Some((*copy, *at)), None);
+            }
+            FileStandbyStep::Failed(reason) => {
+                record.trouble = Some(truncate(reason, MESSAGE_MAX_BYTES));
+            }
+            FileStandbyStep::Place(_) | FileStandbyStep::Copied(..) => {
+                return Err(stale("that node cannot have the standby now"));
+            }
+        }
+        change.update_file_standby(id, |current| *current = record);
+        Ok(Outcome::Done)
+    }
+}
+
+impl FileStandby {
+    /// Gives up the copy on a node.
+    pub(crate) fn leave(&mut self, node: NodeId) {
+        self.target.take_if(|copy| copy.node == node);
+        self.complete.take_if(|(copy, _)| copy.node == node);
+    }
+}
+
+impl State {
+    /// The node whose files can be copied now, and their standby. A restore or a move must not be seen half done.
+    #[must_use]
+    pub fn active_standby(&self, id: ApplicationId) -> Option<(NodeId, &FileStandby)> {
+        let owner = self.applications.get(&id)?;
+        let node = self.node_of_steady_files(owner);
+        node.zip(Some(&*owner.file_standby))
+            .filter(|(_, record)| record.is_wanted)
+    }
+
+    /// True if a node should give its standbys to other nodes. One that reboots keeps them.
+    #[must_use]
+    pub fn is_being_emptied(&self, node: NodeId) -> bool {
+        let node = self.nodes.get(&node);
+        node.is_some_and(|node| node.is_draining && !node.is_shutting_down)
+    }
+
+    /// The node with the files of an application, if it responds and nothing replaces or moves them.
+    pub(crate) fn node_of_steady_files(&self, owner: &Application) -> Option<NodeId> {
+        let is_steady = !owner.is_held
+            && owner.current.is_some()
+            && owner.lost.is_empty()
+            && owner.directory_names().next().is_some()
+            && owner
+                .orders()
+                .all(|order| order.moves.is_none() && !order.is_switching());
+        owner
+            .data_node
+            .filter(|node| is_steady && !self.is_silent(*node))
+    }
+}
+
+impl Transition<'_> {
+    /// Adds or removes the standby of an application's files.
+    pub(crate) fn want_file_standby(&mut self, id: ApplicationId, is_wanted: bool) {
+        self.update_file_standby(id, |record| {
+            record.is_wanted = is_wanted;
+            if !is_wanted {
+                (record.target, record.complete, record.trouble) = (None, None, None);
+            }
+        });
+    }
+
+    /// Takes a node that is being removed out of all standbys.
+    pub(crate) fn remove_from_file_standbys(&mut self, node: NodeId) {
+        let affected = self.state.applications.values().filter(|owner| {
+            let record = &owner.file_standby;
+            record.former.contains_key(&node) || record.copies().any(|copy| copy.node == node)
+        });
+        for id in affected.map(|owner| owner.id).collect::<Vec<_>>() {
+            self.update_file_standby(id, |record| {
+                record.leave(node);
+                record.former.remove(&node);
+            });
+        }
+    }
+
+    /// Changes a standby, and tells the nodes to delete the copies that it no longer has, with their indexes.
+    pub(crate) fn update_file_standby(
+        &mut self,
+        id: ApplicationId,
+        update: impl FnOnce(&mut FileStandby),
+    ) {
+        let Some(owner) = self.application(id) else {
+            return;
+        };
+        let (record, primary) = (&mut owner.file_standby, owner.data_node);
+        let mut retired: Vec<NodeCopy> = record.copies().collect();
+        update(record);
+        retired.retain(|old| record.copies().all(|copy| copy != *old));
+        retired.dedup();
+        for copy in retired {
+            for node in primary.into_iter().chain([copy.node]) {
+                self.delete_directory(node, id, copy_directory(copy.number));
+            }
+        }
+    }
+}

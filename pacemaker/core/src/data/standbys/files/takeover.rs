@@ -1,0 +1,295 @@
+//! Letting the standby of files take over, and rescuing what only the old machine has.
+//!
+//! ```text
+//! TakeOver ─► routers and peers drop the old instances ─► the copy is put in place ─► the rest is like a move
+//! the old machine is back ─► its files are copied next to the live ones ─► RecordRescue
+//! ```
+
+use std::collections::BTreeMap;
+
+use common::assignment::PackageReference;
+use common::id::{ApplicationId, Generation, NodeId, ServiceName};
+use common::instance::InstanceState;
+use common::job::JobKind;
+use common::node::Role;
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::REPLACED_DATA_KEPT;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::node_reports::NodeReports;
+use crate::records::applications::Application;
+use crate::records::backups::{Backup, BackupLocation, OrderStage};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
+use crate::records::replication::NodeCopy;
+use crate::records::services::Move;
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Continues with the standby's copy of a service whose machine is down.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeOver {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+}
+
+/// Records that the files of a former primary are next to the live ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordRescue {
+    /// The application that has the files.
+    pub application: ApplicationId,
+    /// The former primary.
+    pub from: NodeId,
+    /// The node that has received them.
+    pub to: NodeId,
+    /// The bytes of each directory.
+    pub sizes: BTreeMap<ServiceName, u64>,
+}
+
+impl LogCommand for TakeOver {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::FileStandby)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let application = state.applications.get(&self.application)?;
+        let (owner, _) = state.owner_of_files(application, &self.service).ok()?;
+        let (copy, at) = owner.file_standby.complete?;
+        let (service, node) = (&self.service, state.describe_node(copy.node));
+        let text =
+            format!("let the standby of `{service}` on {node} take over, with the data from {at}");
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let state = &*change.state;
+        let application = state.find_application(self.application)?;
+        application.check_not_managed()?;
+        let (owner, service) = state.owner_of_files(application, &self.service)?;
+        let checked = state.check_takeover(owner);
+        let (from, copy, _) = checked.map_err(|reason| RejectionCode::Invalid.with(reason))?;
+        let (id, service) = (owner.id, service.clone());
+        let blocked = state.wanted_backups().into_iter().filter(|due| {
+            due.application == id
+                || (due.application, &due.service) == (self.application, &self.service)
+        });
+        for due in blocked.collect::<Vec<_>>() {
+            change.cancel_order(&due, "its standby took over");
+        }
+        let moves = Move {
+            from,
+            to: copy.node,
+            has_arrived: false,
+            standby: Some(copy.number),
+            is_takeover: true,
+        };
+        change.order_move(id, &service, moves);
+        change.set_stage(id, &service, OrderStage::Holding);
+        change.unassign_except(id, copy.node);
+        let order = change.state.backups_of(id, &service).map(|one| one.orders);
+        change.begin_data_job(JobKind::Move, id, &service, order);
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RecordRescue {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::FileStandby)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let (user, service) = state.service_with_files(self.application)?;
+        let node = state.describe_node(self.from);
+        let text = format!("kept the data that {node} had of `{service}` as a backup for a week");
+        Some(AuditMessage::application(user, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (id, now) = (self.application, change.now());
+        let due = change.state.due_rescue(id, self.from);
+        let Some((_, order)) = due.filter(|(to, _)| *to == self.to) else {
+            return Err(stale("the live files have moved"));
+        };
+        let owner = change.state.find_application(id)?;
+        // The backups of a server that runs from an image are files too, but it can have no copies.
+        let served = owner.serves.clone().filter(|served| {
+            let server = change
+                .state
+                .image_server(served.application, &served.service);
+            server.is_some()
+        });
+        for directory in owner.directory_names().cloned().collect::<Vec<_>>() {
+            let Some(&size) = self.sizes.get(&directory) else {
+                continue;
+            };
+            let content = PackageReference {
+                size,
+                ..PackageReference::empty()
+            };
+            let location = BackupLocation::Beside {
+                order,
+                is_part: false,
+            };
+            let backups = match &served {
+                Some(served) => change.backups(served.application, &served.service),
+                None => change.backups(id, &directory),
+            };
+            if let Some(backups) = backups {
+                let name = format!(
+                    "{directory}-node{}-{}",
+                    self.from,
+                    backups.last.saturating_add(1)
+                );
+                backups.add(Backup {
+                    expires: Some(now.after(REPLACED_DATA_KEPT)),
+                    copy: ServiceName::parse(&name).ok().filter(|_| served.is_none()),
+                    ..Backup::new(now, content, location)
+                });
+            }
+        }
+        change.update_file_standby(id, |record| {
+            record.former.remove(&self.from);
+        });
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The node that is down, and the copy that can replace its files with its time. An error says why none can.
+    pub(super) fn check_takeover(
+        &self,
+        owner: &Application,
+    ) -> Result<(NodeId, NodeCopy, Timestamp), String> {
+        if owner.replication.is_some() {
+            return Err("the standby of a PostgreSQL takes over by itself".to_owned());
+        }
+        let Some((from, (copy, at))) = owner.data_node.zip(owner.file_standby.complete) else {
+            return Err("it has no standby with a complete copy".to_owned());
+        };
+        let [source, target] = [from, copy.node].map(|node| self.describe_node(node));
+        let mut moves = owner.orders().filter_map(|order| order.moves);
+        if moves.any(|moves| moves.has_arrived || moves.is_takeover) {
+            Err("it is being moved: wait, or abort its job, which `pm job list` shows".to_owned())
+        } else if !self.is_silent(from) {
+            let command = self.move_command(owner).unwrap_or_default();
+            Err(format!(
+                "{source} responds, so no write needs to be lost: run {command}"
+            ))
+        } else if self.is_being_emptied(copy.node) {
+            let node = copy.node;
+            Err(format!(
+                "its standby is on {target}, which is drained: `pm node undrain {node}` lets it take over"
+            ))
+        } else if !self.can_take_files(owner, copy.node) {
+            let node = copy.node;
+            Err(format!(
+                "its standby is on {target}, which cannot run it now: `pm node show {node}` shows its state and what it has"
+            ))
+        } else {
+            Ok((from, copy, at))
+        }
+    }
+
+    /// True if every live router and heart has caught up with this index of the log.
+    #[must_use]
+    pub fn has_reached_all_nodes(&self, index: Generation, reports: &NodeReports) -> bool {
+        let hearts = self
+            .nodes
+            .values()
+            .filter(|node| node.has_role(Role::Heart));
+        let mut hearts = hearts.filter(|node| !self.is_silent(node.node.id));
+        self.waits_for_routers(index, reports).is_empty()
+            && hearts.all(|node| {
+                let report = reports.hearts.get(&node.node.id);
+                report.is_some_and(|one| {
+                    one.report.assignment >= node.assignment_generation.min(index)
+                })
+            })
+    }
+
+    /// True while this application, or a user of this server, could get a release for the new address of a server.
+    #[must_use]
+    pub fn is_old_address_in_use(&self, id: ApplicationId) -> bool {
+        let owner = self.service_with_files(id);
+        let owner = owner.and_then(|(user, _)| self.applications.get(&user));
+        let borrowers = owner.into_iter().flat_map(|one| self.borrowers(one.id));
+        let mut users = owner.into_iter().chain(borrowers.map(|(one, _)| one));
+        users.any(|user| {
+            user.stopped.is_none()
+                && user.data_node.is_none_or(|node| !self.is_silent(node))
+                && self.is_outdated(user.id)
+        })
+    }
+
+    /// The node that gets the files of a former primary, and their number there. None until nothing runs on them.
+    #[must_use]
+    pub fn due_rescue(&self, id: ApplicationId, from: NodeId) -> Option<(NodeId, u64)> {
+        let owner = self.applications.get(&id)?;
+        let number = *owner.file_standby.former.get(&from)?;
+        let mut instances = owner
+            .versions
+            .values()
+            .flat_map(|one| self.instances_of(one));
+        let is_ready = !self.is_silent(from) && instances.all(|one| one.node != from);
+        Some((
+            self.node_of_steady_files(owner).filter(|_| is_ready)?,
+            number,
+        ))
+    }
+}
+
+impl Transition<'_> {
+    /// Records that files have arrived on a node, which uses up a standby's copy there.
+    pub(crate) fn record_arrival(&mut self, id: ApplicationId, moves: Move) {
+        let (now, has_source) = (self.now(), self.state.is_node(moves.from));
+        self.update_file_standby(id, |record| {
+            record.leave(moves.to);
+            record.trouble = None;
+            if moves.is_takeover && has_source {
+                record.former.insert(moves.from, now.0);
+            }
+        });
+        let Some(owner) = self.application(id).filter(|_| moves.is_takeover) else {
+            return;
+        };
+        owner.lost.clear();
+        // A standby does not have the files that restores replaced.
+        let directories: Vec<ServiceName> = owner.directory_names().cloned().collect();
+        let served = owner.serves.clone();
+        let served = served.filter(|one| {
+            self.state
+                .image_server(one.application, &one.service)
+                .is_some()
+        });
+        let services = directories.into_iter().map(|name| (id, name));
+        for (application, service) in
+            services.chain(served.map(|one| (one.application, one.service)))
+        {
+            if let Some(backups) = self
+                .application(application)
+                .and_then(|one| one.backups.get_mut(&service))
+            {
+                backups.kept.retain(Backup::is_stored);
+            }
+        }
+        // The user has accepted that the old processes may still run. Those with a lease stop by themselves.
+        let versions = self
+            .state
+            .applications
+            .get(&id)
+            .into_iter()
+            .flat_map(|one| one.versions.values());
+        let old = versions.flat_map(|version| self.state.instances_of(version));
+        let old =
+            old.filter(|one| one.seen.state == InstanceState::Lost && !self.state.is_leased(one));
+        for instance in old.map(|one| one.id).collect::<Vec<_>>() {
+            if let Some(instance) = self.instance(instance) {
+                instance.quiet = true;
+            }
+        }
+        self.touch_owner(id);
+    }
+}

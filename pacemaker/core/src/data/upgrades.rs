@@ -1,0 +1,395 @@
+//! Upgrading a managed PostgreSQL to another major version.
+//!
+//! ```text
+//! with the node's programs:  Check ─► BackUp ──────────┬─► Switch ─► Start ─► the old data is kept for a week
+//! with a toolchain:          BackUp ─► Fetch ─► Check ─┘   (or it ends here, if the major version stays)
+//! ```
+//! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during a
+//! move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
+//! version in which it then responds says whether the upgrade succeeded.
+
+mod fetch;
+pub(crate) mod old_data;
+
+use common::api::services::EndedOrder;
+use common::api::upgrades::UpgradeView;
+use common::id::{ApplicationId, ServiceName};
+use common::manifest::service::server;
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+use super::backups::{BackupTask, OrderBackup};
+use crate::applications::check_busy;
+use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::backups::Backups;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
+use crate::records::services::ServiceReference;
+use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
+use crate::services::check_service;
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// Upgrades the managed server of a service, or goes back to the data that the last upgrade replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeServer {
+    /// The application that owns the service.
+    pub application: ApplicationId,
+    /// The service.
+    pub service: ServiceName,
+    /// True to go back.
+    pub undo: bool,
+    /// The major version to fetch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<u32>,
+}
+
+/// Records the outcome of a step of an upgrade, and begins the next one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordUpgrade {
+    /// The application that represents the server.
+    pub server: ApplicationId,
+    /// The number of the upgrade.
+    pub order: u64,
+    /// The step that has ended.
+    pub step: UpgradeStep,
+    /// Its outcome.
+    pub outcome: UpgradeOutcome,
+}
+
+/// The outcome of a step of an upgrade.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpgradeOutcome {
+    /// The node can change between these versions.
+    Possible(MajorVersions),
+    /// The backup has ended, or the data was swapped.
+    Done,
+    /// The server responds, in this major version.
+    Serving(u32),
+    /// The step failed, for this reason.
+    Failed(String),
+}
+
+impl LogCommand for UpgradeServer {
+    fn needs(&self) -> Option<Feature> {
+        Some(
+            self.to
+                .map_or(Feature::ServerUpgrades, |_| Feature::Toolchains),
+        )
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let verb = if self.undo {
+            "undid the upgrade of"
+        } else {
+            "upgraded"
+        };
+        let text = format!("{verb} the server of `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (now, by, service) = (change.now(), change.by.clone(), &self.service);
+        let server = change.state.upgradable(self.application, service)?;
+        let last = server.last_upgrade().filter(|(_, view)| now < view.expires);
+        let undoes = last.filter(|_| self.undo).map(|(number, _)| number);
+        if self.undo && undoes.is_none() {
+            let reason = format!(
+                "`{service}` has no data to go back to: it is only kept for a week after an upgrade"
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        let node = server.data_node;
+        let Some(node) = node.filter(|node| !change.state.is_silent(*node)) else {
+            let reason = format!("the machine of `{}` does not respond", server.name);
+            return Err(RejectionCode::NotOffered.with(reason));
+        };
+        let fetches = if self.undo {
+            None
+        } else {
+            server.upgrade_target(self.to)
+        };
+        let serves = ServiceReference {
+            application: self.application,
+            service: service.clone(),
+        };
+        let orders = server.backups.values().map(|orders| orders.orders).max();
+        let mut upgrade = Upgrade {
+            // A cluster that was recovered from an older copy must not reuse the number of old data.
+            order: orders.unwrap_or_default().saturating_add(1).max(now.0),
+            node,
+            step: UpgradeStep::Check,
+            undoes,
+            fetches,
+            versions: MajorVersions::default(),
+            last_backup: 0,
+            failure: None,
+            by,
+        };
+        let id = server.id;
+        if let Some(major) = fetches {
+            change.prepare_fetch(&serves, major, &mut upgrade)?;
+        }
+        if let Some(server) = change.application(id)
+            && let Some(orders) = server.directory_backups()
+        {
+            orders.orders = upgrade.order;
+            server.upgrade = Some(Box::new(upgrade));
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RecordUpgrade {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::ServerUpgrades)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let upgrade = change.state.upgrade_of(self.server);
+        let Some((serves, mut upgrade)) = upgrade
+            .filter(|(_, one)| (one.order, one.step) == (self.order, self.step))
+            .map(|(serves, upgrade)| (serves.clone(), upgrade.clone()))
+        else {
+            return Err(stale("this step of the upgrade has ended"));
+        };
+        let failure = match (self.step, &self.outcome) {
+            (UpgradeStep::Switch, UpgradeOutcome::Failed(reason)) => {
+                upgrade.failure = Some(truncate(reason, MESSAGE_MAX_BYTES));
+                upgrade.step = UpgradeStep::Start;
+                None
+            }
+            (UpgradeStep::Switch, _) => {
+                upgrade.step = UpgradeStep::Start;
+                None
+            }
+            (UpgradeStep::Start, outcome) => {
+                change.finish_upgrade(self.server, &upgrade, outcome);
+                return Ok(Outcome::Done);
+            }
+            (_, UpgradeOutcome::Failed(reason)) => Some(reason.clone()),
+            _ if change.state.has_order(&serves) => {
+                let reason = "another operation on the data is in progress";
+                return Err(RejectionCode::Busy.with(reason));
+            }
+            (UpgradeStep::BackUp, _) if upgrade.fetches.is_some() => {
+                let failure = change.state.failure_of_backup(&serves, upgrade.last_backup);
+                failure.or_else(|| {
+                    change
+                        .fetch(&serves, &mut upgrade)
+                        .err()
+                        .map(|refusal| refusal.message)
+                })
+            }
+            (UpgradeStep::Fetch, _) => {
+                upgrade.step = UpgradeStep::Check;
+                None
+            }
+            (_, UpgradeOutcome::Possible(versions)) if upgrade.fetches.is_some() => {
+                upgrade.versions = *versions;
+                upgrade.step = change.after_check(self.server, *versions);
+                None
+            }
+            (_, UpgradeOutcome::Possible(versions)) => {
+                upgrade.versions = *versions;
+                change.back_up_first(&serves, &mut upgrade).err()
+            }
+            _ => {
+                upgrade.step = UpgradeStep::Switch;
+                change.state.failure_of_backup(&serves, upgrade.last_backup)
+            }
+        };
+        if failure.is_some() {
+            change.end_upgrade(self.server, self.order, failure);
+        } else if let Some(server) = change.application(self.server) {
+            server.is_held = upgrade.step == UpgradeStep::Switch;
+            server.upgrade = Some(Box::new(upgrade));
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl Transition<'_> {
+    /// Orders an ordinary backup. Going back needs none, because it changes no data, and must also work if the server
+    /// does not run.
+    fn back_up_first(
+        &mut self,
+        serves: &ServiceReference,
+        upgrade: &mut Upgrade,
+    ) -> Result<(), String> {
+        if upgrade.undoes.is_some() {
+            upgrade.step = UpgradeStep::Switch;
+            return Ok(());
+        }
+        let order = OrderBackup {
+            application: serves.application,
+            service: serves.service.clone(),
+            task: BackupTask::Make,
+            of: None,
+        };
+        order.apply(self).map_err(|refusal| refusal.message)?;
+        if let Some(backups) = self.backups(serves.application, &serves.service) {
+            upgrade.last_backup = backups.last;
+            if let Some(wanted) = &mut backups.wanted {
+                wanted.by.clone_from(&upgrade.by);
+            }
+        }
+        upgrade.step = UpgradeStep::BackUp;
+        Ok(())
+    }
+
+    /// Records the data next to the live data. If the server does not respond, that may be the old data.
+    fn finish_upgrade(&mut self, id: ApplicationId, upgrade: &Upgrade, outcome: &UpgradeOutcome) {
+        let MajorVersions { from, to } = upgrade.versions;
+        let expires = self.now().after(REPLACED_DATA_KEPT);
+        let before = upgrade.failure.as_deref();
+        if from == to {
+            let failure = match outcome {
+                UpgradeOutcome::Failed(reason) => Some(reason.clone()),
+                UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => {
+                    None
+                }
+            };
+            return self.end_upgrade(id, upgrade.order, failure);
+        }
+        let (is_swapped, failure) = match outcome {
+            UpgradeOutcome::Serving(version) if *version != to => {
+                let reason = before.unwrap_or("the data was not replaced");
+                let reason =
+                    format!("PostgreSQL {version} runs again with its data, because {reason}");
+                (false, Some(reason))
+            }
+            UpgradeOutcome::Failed(reason) => {
+                let first = before.map(|before| format!("{before}; then "));
+                (true, Some(first.unwrap_or_default() + reason))
+            }
+            UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => {
+                (true, None)
+            }
+        };
+        if is_swapped && let Some(server) = self.application(id) {
+            let has_toolchains = server
+                .current_version()
+                .is_some_and(|version| !version.spec.tools().is_empty());
+            server.server_major = has_toolchains.then_some(to);
+        }
+        if let Some(server) = self.application(id)
+            && (is_swapped || upgrade.undoes.is_none())
+        {
+            let number = upgrade.undoes.unwrap_or(upgrade.order);
+            let kept = is_swapped.then_some(UpgradeView { from, to, expires });
+            server.old_data.retain(|old| old.number != number);
+            server.old_data.push(OldServerData { number, kept });
+        }
+        self.end_upgrade(id, upgrade.order, failure);
+    }
+
+    fn end_upgrade(&mut self, id: ApplicationId, order: u64, failure: Option<String>) {
+        let at = self.now();
+        let Some(server) = self.application(id) else {
+            return;
+        };
+        server.upgrade = None;
+        if let Some(orders) = server.directory_backups() {
+            orders.ended = Some(EndedOrder {
+                order,
+                at,
+                failure: failure.map(|reason| truncate(&reason, MESSAGE_MAX_BYTES)),
+                // Older clients know no value for upgrades.
+                task: None,
+                restored: None,
+            });
+        }
+    }
+}
+
+impl Application {
+    /// The record in which clients find the outcome of a move or an upgrade of a server.
+    pub(super) fn directory_backups(&mut self) -> Option<&mut Backups> {
+        let directory = self.services.first()?.name.clone();
+        Some(self.backups.entry(directory).or_default())
+    }
+}
+
+impl State {
+    /// The upgrade of a server that is in progress, with the server's service.
+    #[must_use]
+    pub fn upgrade_of(&self, server: ApplicationId) -> Option<(&ServiceReference, &Upgrade)> {
+        let server = self.applications.get(&server)?;
+        server.serves.as_ref().zip(server.upgrade.as_deref())
+    }
+
+    /// True while a backup, a restore or an import needs the server of a service.
+    #[must_use]
+    pub fn has_order(&self, serves: &ServiceReference) -> bool {
+        let backups = self.backups_of(serves.application, &serves.service);
+        backups.is_some_and(|backups| backups.wanted.is_some())
+    }
+
+    /// Why a service has no backup after this one. None if it has.
+    fn failure_of_backup(&self, serves: &ServiceReference, last: u64) -> Option<String> {
+        let backups = self.backups_of(serves.application, &serves.service);
+        if backups.is_some_and(|backups| backups.last > last) {
+            return None;
+        }
+        let reason = backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref());
+        let reason = reason.unwrap_or("it was canceled");
+        Some(format!("could not make a backup first: {reason}"))
+    }
+
+    /// The managed server of a service, if it has major versions and is idle.
+    pub(super) fn upgradable(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+    ) -> Result<&Application, Rejection> {
+        let owner = self.find_application(application)?;
+        owner.check_not_managed()?;
+        check_service(owner, service)?;
+        let mut services = owner.services.iter().filter(|one| one.name == *service);
+        let kind = services.find_map(|one| server(one.plugin.as_str()));
+        let Some((kind, managed)) = kind.zip(self.server_of(application, service)) else {
+            let reason = format!(
+                "`{service}` has no managed server of its own; an offered server is upgraded by its administrator"
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        };
+        if self.image_server(application, service).is_some() {
+            let reason = format!(
+                "{} keeps the image that it started with: restore a backup into a new service, which pulls the latest one",
+                kind.title
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        if kind.reads_older {
+            let reason = format!(
+                "{} reads the data of older versions, so there is nothing to convert: make a backup and install the new `{}`, which is used from the server's next start on",
+                kind.title, kind.package
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        if managed.wanted_standby().is_some() {
+            let reason = format!(
+                "a standby cannot follow an upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
+                owner.name
+            );
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        self.check_not_lost(owner, service)?;
+        check_busy(managed)?;
+        managed.check_standby_gone()?;
+        let mut orders = managed.backups.values();
+        if managed.upgrade.is_some() || orders.any(|one| one.wanted.is_some()) {
+            let reason =
+                format!("`{service}` is being upgraded or moved: wait until it has finished");
+            return Err(RejectionCode::Busy.with(reason));
+        }
+        Ok(managed)
+    }
+}

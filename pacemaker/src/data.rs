@@ -1,0 +1,276 @@
+//! The data of services: the leader carries out the orders to back it up, to restore it and to move it. It also keeps
+//! archives and standbys up to date.
+//!
+//! ```text
+//! pm service client backup ──► a heart ──► a package on a majority ──► NoteBackup
+//! ```
+//! What a client cannot read or write, because it has no more rights than the application, is copied here
+//! (`services::Transfer`): all of a Redis, and the procedures of a MySQL.
+//!
+//! The client runs in a sandbox of the application, where it finds the service as the application does. If a leader
+//! dies before it has recorded a result, the next one starts again: half a backup is never used, and restoring twice
+//! has the same result as restoring once.
+
+mod archives;
+pub(crate) mod backups;
+mod client;
+mod file_stream;
+mod gzip;
+mod moves;
+mod restores;
+mod standbys;
+mod upgrades;
+mod waiting;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::assignment::PackageReference;
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::manifest::service::ExportedData;
+use common::protocol::Feature;
+use futures_util::{StreamExt as _, stream};
+use host::bugs::contain;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordBackup};
+use pacemaker_core::data::DueBackup;
+use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
+use tokio::sync::oneshot;
+
+use self::waiting::{BackupPermits, with_permit};
+use crate::context::ClusterContext;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::leader::Leader;
+use crate::nodes::one_off::OneOffs;
+use crate::raft::Proposer;
+use crate::services::Transfer;
+use crate::storage::blobs::Packages;
+
+pub(crate) use self::archives::Archiver;
+pub(crate) use self::archives::recovery::Recoveries;
+pub(crate) use self::backups::storage::read;
+pub(crate) use self::backups::test_restore::TestRestores;
+pub(crate) use self::backups::upkeep::{BackupSchedule, Discards};
+use self::client::output;
+use self::gzip::compress;
+pub(crate) use self::moves::drains::DataDrains;
+pub(crate) use self::standbys::{FileStandbys, Rescues};
+pub(crate) use self::upgrades::{OldDataDeletions, Upgrades};
+pub(crate) use self::waiting::JobProgress;
+
+/// Attempts at an order before it fails: nodes and servers may be unavailable for a moment.
+const TRIES: u32 = 3;
+/// The pause between two attempts.
+const DELAY: Duration = Duration::from_secs(5);
+
+/// Carries out backup orders; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct BackupRunner {
+    pub(crate) proposer: Proposer,
+    pub(crate) leader: Leader,
+    pub(crate) context: ClusterContext,
+    pub(crate) one_offs: OneOffs,
+    pub(crate) packages: Packages,
+    pub(crate) permits: Arc<BackupPermits>,
+}
+
+/// Bytes that an order has stored.
+struct StoredObject {
+    content: PackageReference,
+    location: BackupLocation,
+    /// The size of the data in the service at that time, if known.
+    restored_size: Option<u64>,
+    reading: Option<BackupReadInfo>,
+}
+
+/// An order, and the nodes on which it has been tried.
+type Attempt<'a> = (&'a DueBackup, &'a mut Vec<NodeId>);
+
+/// An order, and what is remembered between attempts.
+#[derive(Debug)]
+pub(crate) struct PendingOrder {
+    due: DueBackup,
+    tries: u32,
+    /// The nodes on which it has been tried.
+    tried: Vec<NodeId>,
+    /// True if a swap was interrupted. It locks the application out, or may be complete: only its server knows.
+    is_half_done: bool,
+}
+
+impl Duty for BackupRunner {
+    /// The order's number, and whether this is the second half of a move.
+    type Key = (ApplicationId, ServiceName, u64, bool);
+    type Task = PendingOrder;
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, PendingOrder)> {
+        let wanted = state.wanted_backups().into_iter();
+        let pending = wanted.map(|due| {
+            let (order, service) = (&due.order, due.service.clone());
+            let is_second = order.moves.is_some() && order.restore.is_some();
+            let key = (due.application, service, order.order, is_second);
+            let pending = PendingOrder {
+                is_half_done: order.is_switching(),
+                due,
+                tries: 0,
+                tried: Vec::new(),
+            };
+            (key, pending)
+        });
+        pending.collect()
+    }
+
+    async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
+        let (due, replica) = (&pending.due, &self.context.replica);
+        pending.tries += 1;
+        let has_ended = |state: &State| {
+            // If the note about a step of a move took long to commit, that step must not be repeated.
+            let order = state.pending_order(due.application, &due.service, due.order.order);
+            order
+                .is_none_or(|order| order.moves != due.order.moves)
+                .then_some(())
+        };
+        let outcome = tokio::select! {
+        biased;
+        () = replica.wait_for(has_ended) => {
+        self.abandon_move(due).await;
+        return AttemptOutcome::Done;
+        }
+        outcome = contain(self.execute((due, &mut pending.tried))) => outcome.flatten(),
+        };
+        let failure = outcome.as_ref().err().map(io::Error::kind);
+        let swaps =
+            (due.order.restore.is_some() && due.order.copy.is_none()) || due.order.import.is_some();
+        pending.is_half_done = match failure {
+            // Waiting for a machine that died during a backup would block the restore on another one.
+            _ if !swaps || due.order.moves.is_some() => false,
+            Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut) => pending.is_half_done,
+            failure => failure == Some(io::ErrorKind::Interrupted),
+        };
+        // An application that has moved was already started often enough.
+        let has_arrived = due.order.moves.is_some_and(|moves| moves.has_arrived);
+        let is_final = has_arrived || failure == Some(io::ErrorKind::StorageFull);
+        let may_repeat = pending.tries < TRIES && !is_final;
+        match outcome {
+            Err(error) if pending.is_half_done || may_repeat => {
+                tracing::info!(application = %due.application, service = %due.service, %error, "could not carry out a backup order: trying again");
+                AttemptOutcome::RetryAfter(DELAY)
+            }
+            outcome => {
+                self.record(due, outcome).await;
+                AttemptOutcome::Done
+            }
+        }
+    }
+}
+
+impl BackupRunner {
+    async fn record(&self, due: &DueBackup, outcome: io::Result<Option<StoredObject>>) {
+        let has_failed = outcome.is_err();
+        if has_failed {
+            self.clean_up(due).await;
+        }
+        let stored = outcome.as_ref().ok().and_then(Option::as_ref);
+        let is_stored = stored.is_some();
+        let restored_size = stored
+            .and_then(|stored| stored.restored_size)
+            .filter(|_| self.supports(Feature::TemporaryBackups));
+        let reading = stored
+            .and_then(|stored| stored.reading.clone())
+            .filter(|_| self.supports(Feature::DataJobs));
+        let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
+        let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
+        self.note(Command::RecordBackup(RecordBackup {
+            restored_size,
+            reading,
+            ..command
+        }))
+        .await;
+        if has_failed {
+            self.abandon_move(due).await;
+        } else if is_stored {
+            self.trim_nightly(due).await;
+        }
+        tokio::spawn(contain(self.clone().sweep()));
+    }
+
+    fn supports(&self, feature: Feature) -> bool {
+        self.context.read(State::protocol).supports(feature)
+    }
+
+    /// Proposes a command without which the work cannot continue.
+    async fn propose(&self, command: Command) -> io::Result<()> {
+        let applied = self
+            .proposer
+            .propose(command)
+            .await
+            .map_err(io::Error::other)?;
+        applied
+            .map(drop)
+            .map_err(|rejection| io::Error::other(rejection.message))
+    }
+
+    /// Tries an order once, and returns what was stored.
+    async fn execute(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
+        let (
+            order,
+            BackupPermits {
+                backups, restores, ..
+            },
+        ) = (&attempt.0.order, &*self.permits);
+        self.ready(attempt.0).await?;
+        if let Some(moves) = order.moves {
+            with_permit(restores, Box::pin(self.move_files(attempt, moves))).await
+        } else if let Some(object) = &order.adopts {
+            with_permit(restores, self.adopt(&object.place))
+                .await
+                .map(Some)
+        } else if order.restore.is_some() || order.import.is_some() {
+            with_permit(restores, self.restore(attempt)).await
+        } else {
+            with_permit(backups, self.create_backup(attempt))
+                .await
+                .map(Some)
+        }
+    }
+
+    /// Records a result. If that fails, the work is repeated later.
+    async fn note(&self, command: Command) {
+        match self.proposer.propose(command).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(rejection)) => tracing::debug!(%rejection, "a backup order was withdrawn"),
+            Err(error) => {
+                tracing::debug!(%error, "could not record the result of a backup: trying again later");
+            }
+        }
+    }
+
+    /// Makes a backup and stores it.
+    async fn create_backup(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
+        let (due, started) = (attempt.0, self.context.replica.now());
+        let transfer = Transfer::new(due.application, &due.service, &self.context)?;
+        let size = transfer.size().await?;
+        let mut bytes = match transfer.copies() {
+            ExportedData::Nothing => stream::empty().boxed(),
+            ExportedData::Beginning | ExportedData::All => compress(transfer.export(None).await?),
+        };
+        let (report, mut consistency) = oneshot::channel();
+        if transfer.has_client() {
+            let client = self.client(attempt, &["backup"], stream::empty()).await?;
+            // Only the client of a directory has a report.
+            let on_end = |line: &str| {
+                report
+                    .send(serde_json::from_str(line).ok())
+                    .unwrap_or_default();
+            };
+            bytes = bytes.chain(output(client, on_end)).boxed();
+        }
+        let mut stored = self.store(due, bytes).await?;
+        stored.restored_size = size.or(stored.restored_size);
+        stored.reading = Some(BackupReadInfo {
+            began: started,
+            consistency: consistency.try_recv().unwrap_or_default(),
+        });
+        Ok(stored)
+    }
+}

@@ -1,0 +1,227 @@
+//! Archives the write-ahead log of managed PostgreSQL servers, for point-in-time recovery (`recovery`).
+//!
+//! ```text
+//! each minute: does the server continue the chain? ─► store its new log ─► NoteArchive ─► the server may delete it
+//! ```
+//! The server keeps its log until the state has it, so the next leader continues where this one stopped. An idle
+//! database costs a few queries, and neither a file nor a log entry.
+
+mod chain;
+mod index;
+pub(super) mod recovery;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::time::Timestamp;
+use pacemaker_core::State;
+use pacemaker_core::data::{ArchiveEvent, ArchiveGoal};
+use pacemaker_core::records::backups::archives::Chain;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use self::chain::{ServiceKey, archive_command, head_at};
+use super::BackupRunner;
+use super::gzip::compress;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::WalReader;
+
+/// The time between two rounds: what is lost at most with the database's machine.
+const INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
+/// The time between two looks at the state while a server cannot be archived.
+const WAIT_INTERVAL: Duration = Duration::from_secs(2);
+/// Rounds that fail before that is reported: servers and buckets may be unavailable for a moment.
+const FAILURES_REPORTED: u32 = 3;
+/// The longest pause after a base backup has failed, which may have read a whole database.
+const BASE_DELAY_MAX: Duration = Duration::from_secs(3_600);
+/// The bounds of the log that may wait on a server, in megabytes. Between them, it is at most a quarter of the free disk.
+const WAITING_MEGABYTES: (u64, u64) = (32, 16 << 10);
+
+/// The duty to archive the log of servers.
+#[derive(Clone, Debug)]
+pub(crate) struct Archiver {
+    runner: BackupRunner,
+    /// Each base backup reads a whole server, so they take turns.
+    bases: Arc<Semaphore>,
+}
+
+/// A service, and what is remembered between its rounds.
+#[derive(Debug)]
+pub(crate) struct ArchivedService {
+    key: ServiceKey,
+    /// Rounds that have failed in a row.
+    failures: u32,
+    /// Why the last base backup failed, and when to try again.
+    base_failure: Option<(String, Instant)>,
+    /// The chains that this task has written to the index; none until it has read that.
+    indexed: Option<Vec<Chain>>,
+}
+
+impl Duty for Archiver {
+    type Key = ServiceKey;
+    type Task = ArchivedService;
+    const POLL_DELAY: Duration = Duration::from_secs(1);
+
+    fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
+        let task = |key: ServiceKey| ArchivedService {
+            key,
+            failures: 0,
+            base_failure: None,
+            indexed: None,
+        };
+        let services = state.archived_services().into_iter();
+        services.map(|key| (key.clone(), task(key))).collect()
+    }
+
+    /// A round and the time until the next. Both end when the server changes: the old one may never answer again.
+    async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
+        let (replica, key) = (&self.runner.context.replica, task.key.clone());
+        let server = |state: &State| state.node_of_data(key.0, &key.1).map(|(node, _)| node);
+        let before = replica.read(server);
+        let round = async {
+            let AttemptOutcome::RetryAfter(delay) = self.reconcile(task).await else {
+                return AttemptOutcome::Done;
+            };
+            tokio::time::sleep_until(Instant::now() + delay).await;
+            AttemptOutcome::RetryAfter(Duration::ZERO)
+        };
+        tokio::select! {
+        outcome = round => outcome,
+        () = replica.wait_for(|state| (server(state) != before).then_some(())) => AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+        }
+    }
+}
+
+impl Archiver {
+    pub(crate) fn new(runner: &BackupRunner) -> Self {
+        Self {
+            runner: runner.clone(),
+            bases: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    async fn reconcile(&self, task: &mut ArchivedService) -> AttemptOutcome {
+        let (replica, key) = (&self.runner.context.replica, task.key.clone());
+        let (started, now) = (Instant::now(), replica.now());
+        let outcome = match replica.read(|state| state.archive_goal(key.0, &key.1, now)) {
+            None => return AttemptOutcome::Done,
+            Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+            Some(ArchiveGoal::Release) => self.release(task).await,
+            Some(ArchiveGoal::Archive) => self.round(task).await,
+        };
+
+        let failure = outcome.err().map(|error| error.to_string());
+        task.failures = failure
+            .as_ref()
+            .map_or(0, |_| task.failures.saturating_add(1));
+        if let Some(error) = &failure {
+            tracing::info!(application = %key.0, service = %key.1, error, "could not archive the log of a database: trying again");
+        }
+        let is_certain = failure.is_none() || task.failures >= FAILURES_REPORTED;
+        let is_news = replica.read(|state| {
+            let backups = state.backups_of(key.0, &key.1);
+            backups.is_some_and(|one| one.archive.failure.is_some()) != failure.is_some()
+                || backups.is_some_and(|one| one.expired_chains(now) > 0)
+        });
+        if is_certain && is_news {
+            let command = archive_command(&key, ArchiveEvent::Status(failure));
+            self.runner.note(command).await;
+        }
+        AttemptOutcome::RetryAfter(INTERVAL.get().saturating_sub(started.elapsed()))
+    }
+
+    async fn release(&self, task: &mut ArchivedService) -> io::Result<()> {
+        let key = &task.key;
+        if self.runner.archive(key).head.is_some() {
+            self.runner.record_event(key, ArchiveEvent::Ended).await?;
+        }
+        self.runner.wal_reader(key).await?.release().await?;
+        self.runner.write_index(key, &mut task.indexed).await
+    }
+
+    async fn round(&self, task: &mut ArchivedService) -> io::Result<()> {
+        let (runner, key) = (&self.runner, &task.key);
+        let reader = runner.wal_reader(key).await?;
+        reader.retain(self.waiting_megabytes(key).await).await?;
+        if task.indexed.is_none() {
+            runner.read_index(key).await?;
+            task.indexed = Some(Vec::new());
+        }
+        let extended = runner.extend(key, &reader, None).await;
+        // Before a base backup, which may take hours: merged files are deleted meanwhile.
+        runner.write_index(key, &mut task.indexed).await?;
+        let now = runner.context.replica.now();
+        let failed = task.base_failure.as_ref();
+        if !runner.archive(key).needs_base(now) {
+            task.base_failure = None;
+        } else if failed.is_none_or(|(_, next)| *next <= Instant::now())
+            && let Ok(_permit) = self.bases.try_acquire()
+        {
+            let delay = INTERVAL
+                .get()
+                .saturating_mul(task.failures)
+                .min(BASE_DELAY_MAX);
+            let failure = self.begin_chain(key, &reader).await.err();
+            task.base_failure = failure.map(|error| (error.to_string(), Instant::now() + delay));
+        }
+        match runner.archive(key).head {
+            Some(head) => reader.release_before(&head).await?,
+            None => reader.release().await?,
+        }
+        runner.write_index(key, &mut task.indexed).await?;
+        match &task.base_failure {
+            Some((reason, _)) => Err(io::Error::other(format!(
+                "its base backup failed: {reason}"
+            ))),
+            None => extended,
+        }
+    }
+
+    /// The limit for the log that waits on a server. It is a power of two, so that the setting rarely changes.
+    async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
+        let reports = self.runner.leader.local_reports().await.ok();
+        let find = |state: &State| state.node_of_data(*application, service);
+        let node = self.runner.context.read(find);
+        let load =
+            node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
+        let (min, max) = WAITING_MEGABYTES;
+        // Until a new leader has heard from the node: what PostgreSQL may use for its log anyway.
+        let quarter = load.map_or(1 << 10, |load| (load.disk_available >> 20) / 4);
+        1 << quarter.clamp(min, max).ilog2()
+    }
+
+    async fn begin_chain(&self, key: &ServiceKey, reader: &WalReader) -> io::Result<()> {
+        let runner = &self.runner;
+        runner.check_archive_space().await?;
+        let (bytes, end) = reader.base().await?;
+        let mut base = runner
+            .store_file(key, compress(bytes), Timestamp(0))
+            .await?;
+        let ended = async {
+            let end = end.await.map_err(io::Error::other)?;
+            // The previous chain recovers the times during the base backup.
+            if let Err(error) = runner.extend(key, reader, Some(end.at)).await {
+                tracing::warn!(application = %key.0, service = %key.1, %error, "could not archive the log that was written during a base backup");
+            }
+            io::Result::Ok((end.at, head_at(reader, end).await?))
+        };
+        let head;
+        (base.at, head) = match ended.await {
+            Ok(ended) => ended,
+            Err(error) => {
+                runner.abandon_file(key, base).await;
+                return Err(error);
+            }
+        };
+        let chain = Chain {
+            major: reader.major,
+            database: reader.database.clone(),
+            files: vec![base],
+            unmerged: 0,
+        };
+        runner
+            .record_event(key, ArchiveEvent::Base { chain, head })
+            .await
+    }
+}

@@ -1,0 +1,91 @@
+//! The index of an archive in a bucket: a sealed list of its chains.
+//!
+//! The state has the same list. But a cluster that is restored from last night's backup has last night's state, which
+//! lacks the newer files, and names some that were merged and deleted since.
+
+use std::io;
+
+use common::protocol::Feature;
+use pacemaker_core::data::ArchiveEvent;
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::backups::archives::Chain;
+
+use super::chain::ServiceKey;
+use crate::data::BackupRunner;
+
+/// The name under which an index is sealed.
+const INDEX: &str = "PM_ARCHIVE";
+
+impl BackupRunner {
+    /// Adopts the chains of the index if they go further than those of the state.
+    pub(crate) async fn read_index(&self, key: &ServiceKey) -> io::Result<()> {
+        let Some((bucket, object)) = self.index_object(key) else {
+            return Ok(());
+        };
+        let Some(sealed) = self.open(bucket)?.text(&object).await? else {
+            return Ok(());
+        };
+        let text = self.context.sealer.open(INDEX, &sealed).map_err(|_| {
+            io::Error::other(format!("`{object}` in the bucket is damaged: delete it"))
+        })?;
+        let mut chains: Vec<Chain> = serde_json::from_str(&text)?;
+        self.context.read(|state| {
+            chains.retain(|chain| {
+                chain
+                    .files
+                    .iter()
+                    .all(|file| state.check_stored(&file.content, &file.place).is_ok())
+            });
+        });
+        if self.archive(key).is_behind(&chains) {
+            self.record_event(key, ArchiveEvent::Found(chains)).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the index, unless the chains are those that were `written` last.
+    pub(super) async fn write_index(
+        &self,
+        key: &ServiceKey,
+        written: &mut Option<Vec<Chain>>,
+    ) -> io::Result<()> {
+        let archive = self.archive(key);
+        let Some((number, object)) = self
+            .index_object(key)
+            .filter(|_| !archive.is_blank() && written.as_ref() != Some(&archive.chains))
+        else {
+            return Ok(());
+        };
+        let location = BackupLocation::Bucket {
+            number,
+            key: object.clone(),
+        };
+        if archive.index.as_ref() != Some(&location) {
+            self.record_event(key, ArchiveEvent::Indexed(location))
+                .await?;
+        }
+        let sealed = self
+            .context
+            .sealer
+            .seal(INDEX, &serde_json::to_string(&archive.chains)?);
+        self.open(number)?.put_text(&object, sealed.0).await?;
+        *written = Some(archive.chains);
+        Ok(())
+    }
+
+    /// The bucket and the name. A new service with the same name has another server, and so another index.
+    fn index_object(&self, (application, service): &ServiceKey) -> Option<(u32, String)> {
+        self.context.read(|state| {
+            let server = state
+                .applications()
+                .get(application)?
+                .servers
+                .get(service)?;
+            let bucket = state
+                .buckets()
+                .current
+                .filter(|_| state.supports(Feature::ArchiveIndex))?;
+            Some((bucket, format!("archives/{}/{server}", state.cluster_id())))
+        })
+    }
+}

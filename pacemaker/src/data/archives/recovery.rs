@@ -1,0 +1,147 @@
+//! Point-in-time recovery: a heart replays the archive of a server up to a time, and its dump is stored as a backup.
+//!
+//! ```text
+//! base backup and log ─► pm server replay, in an empty sandbox ─► the dump ─► NoteRecovery
+//! ```
+//! The live server is only needed for a time that is not archived yet.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use common::id::{ApplicationId, NodeId, ServiceName};
+use common::time::Timestamp;
+use futures_util::StreamExt as _;
+use host::bugs::contain;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, OrderRecovery, RecordRecovery};
+use pacemaker_core::records::backups::Backup;
+use pacemaker_core::records::backups::archives::Chain;
+
+use crate::data::client::{InputFailure, output};
+use crate::data::waiting::with_permit;
+use crate::data::{BackupRunner, DELAY, TRIES};
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::nodes::task::DelegatedTask;
+use crate::services::Content;
+
+/// The duty to carry out recoveries.
+#[derive(Clone, Debug)]
+pub(crate) struct Recoveries(pub(crate) BackupRunner);
+
+impl Duty for Recoveries {
+    type Key = (ApplicationId, ServiceName, Timestamp);
+    /// The order, and how often it has failed.
+    type Task = (OrderRecovery, u32);
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
+        let key = |order: &OrderRecovery| (order.application, order.service.clone(), order.to);
+        let pending = state.pending_recoveries().into_iter();
+        pending.map(|order| (key(&order), (order, 0))).collect()
+    }
+
+    async fn attempt(&self, (order, failures): &mut Self::Task) -> AttemptOutcome {
+        let is_aborted =
+            |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
+        let outcome = tokio::select! {
+        biased;
+        () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
+        outcome = with_permit(&self.0.permits.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
+        };
+        *failures += 1;
+        if let Err(error) = &outcome
+            && *failures < TRIES
+        {
+            tracing::info!(application = %order.application, service = %order.service, %error, "could not recover a database: trying again");
+            return AttemptOutcome::RetryAfter(DELAY);
+        }
+        let command = Command::RecordRecovery(RecordRecovery {
+            order: order.clone(),
+            outcome: outcome.map(Box::new).map_err(|error| error.to_string()),
+        });
+        self.0.note(command).await;
+        AttemptOutcome::Done
+    }
+}
+
+impl Recoveries {
+    async fn recover(&self, order: &OrderRecovery, failures: u32) -> io::Result<Backup> {
+        let (runner, key) = (&self.0, (order.application, order.service.clone()));
+        if runner.archive(&key).chain_to(order.to).is_none() {
+            let archived = runner.archive_until(&key, order.to);
+            archived.await.map_err(|error| {
+                io::Error::other(format!(
+                    "could not archive the log up to that time: {error}"
+                ))
+            })?;
+        }
+        let dump = runner.replay(order, failures as usize).await?;
+        runner.store_file(&key, dump, order.to).await
+    }
+}
+
+impl BackupRunner {
+    /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
+    pub(crate) async fn replay(
+        &self,
+        order: &OrderRecovery,
+        failures: usize,
+    ) -> io::Result<Content> {
+        let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
+            io::Error::other(
+                "the archive ends before that time: `pm service show` lists the times that it has",
+            )
+        })?;
+        let plan = |state: &State| plan(state, order, &chain, failures);
+        let (others, task) = self.context.read(plan)?;
+        let source = InputFailure::default();
+        let input = source
+            .watch(self.read_files(chain.files))
+            .scan((), |(), piece| std::future::ready(piece.ok()));
+        let task = self.one_offs.run_task_except(others, task, input).await;
+        let dump = output(
+            task.map_err(|error| io::Error::other(error.to_string()))?,
+            |_| (),
+        );
+        Ok(dump
+            .map(move |piece| source.explain("the archive", piece))
+            .boxed())
+    }
+}
+
+/// The nodes that must not run the task, and the task. Each attempt takes the next node that can.
+fn plan(
+    state: &State,
+    order: &OrderRecovery,
+    chain: &Chain,
+    failures: usize,
+) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
+    let (tools, capable) =
+        match state.postgres_toolchain(order.application, &order.service, chain.major) {
+            Some((tool, nodes)) => (vec![tool], nodes),
+            None => (Vec::new(), state.replay_nodes(order, chain.major)),
+        };
+    let chosen = capable.iter().cycle().nth(failures).ok_or_else(|| {
+        io::Error::other(format!(
+            "no available node has PostgreSQL {}, which the database used at that time: install it on one",
+            chain.major
+        ))
+    })?;
+    let deleted = || io::Error::other("the application was deleted");
+    let application = state
+        .applications()
+        .get(&order.application)
+        .ok_or_else(deleted)?;
+    let mut workspaces = state.workspaces().into_iter();
+    let workspace = workspaces.find(|one| one.id == application.workspace);
+    let (major, time) = (chain.major.to_string(), order.to.to_string());
+    let arguments = ["server", "replay", &major, &chain.database, &time];
+    let task = DelegatedTask {
+        workspace: workspace.ok_or_else(deleted)?.stub,
+        application: application.name.clone(),
+        arguments: arguments.map(str::to_owned).into(),
+        secrets: BTreeMap::new(),
+        tools,
+    };
+    let nodes = state.nodes().into_iter().map(|node| node.id);
+    Ok((nodes.filter(|node| node != chosen).collect(), task))
+}

@@ -1,0 +1,247 @@
+//! A bucket in S3 or a compatible store, in which backups are kept.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::api::buckets::UnknownBackup;
+use common::assignment::PackageReference;
+use common::digest::Hasher;
+use common::time::Timestamp;
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::path::Path;
+use object_store::{
+    ClientOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig, WriteMultipart,
+};
+use pacemaker_core::records::backups::Bucket;
+
+use crate::auth::sealing::Sealer;
+
+/// The name under which a bucket's secret key is sealed.
+pub(crate) const SECRET: &str = "PM_BUCKET";
+/// An upload has at most 10,000 parts.
+const PART_BYTES: usize = 32 << 20;
+/// Parts that are sent at once; each is kept in memory.
+const PARTS_AT_ONCE: usize = 2;
+/// How long a server may be silent before it is considered gone. A part that is sent to it may take as long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long reading one backup may take.
+pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+/// The time limit for repeating a request while a person waits for the result.
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The region for stores that have none.
+const REGION: &str = "us-east-1";
+
+/// An open bucket.
+#[derive(Debug)]
+pub(crate) struct Store {
+    bucket: AmazonS3,
+    prefix: Path,
+}
+
+impl Store {
+    /// Opens a bucket. Each request may take up to `timeout`, including its repetitions.
+    pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, timeout: Duration) -> io::Result<Self> {
+        let location = bucket
+            .url
+            .strip_prefix("s3://")
+            .filter(|location| !location.is_empty());
+        let location = location.ok_or_else(|| {
+            io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`")
+        })?;
+        let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
+        let secret = sealer
+            .open(SECRET, &bucket.secret.0)
+            .map_err(io::Error::other)?;
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(name)
+            .with_region(bucket.region.as_deref().unwrap_or(REGION))
+            .with_access_key_id(&bucket.access_key)
+            .with_secret_access_key(secret)
+            // A database reads as fast as it can load, and the stream may take that long.
+            .with_retry(RetryConfig {
+                retry_timeout: timeout,
+                ..RetryConfig::default()
+            });
+        let mut options = ClientOptions::new()
+            .with_timeout_disabled()
+            .with_read_timeout(IDLE_TIMEOUT.min(timeout));
+        if let Some(endpoint) = &bucket.endpoint {
+            let is_plain = endpoint.starts_with("http://");
+            builder = builder.with_endpoint(endpoint);
+            options = options.with_allow_http(is_plain);
+        }
+        let bucket = builder.with_client_options(options).build();
+        Ok(Self {
+            bucket: bucket.map_err(io_error)?,
+            prefix: Path::from(prefix),
+        })
+    }
+
+    fn object_path(&self, key: &str) -> Path {
+        self.prefix.parts().chain(Path::from(key).parts()).collect()
+    }
+
+    /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
+    pub(crate) async fn probe(&self) -> io::Result<bool> {
+        let path = self.object_path("paasmaker-was-here");
+        let written = self.bucket.put(&path, "?".into()).await.map_err(io_error)?;
+        self.bucket.get(&path).await.map_err(io_error)?;
+        self.bucket.delete(&path).await.map_err(io_error)?;
+        Ok(written.version.is_some_and(|version| version != "null"))
+    }
+
+    /// Creates or replaces a small object.
+    pub(crate) async fn put_text(&self, key: &str, text: String) -> io::Result<()> {
+        self.bucket
+            .put(&self.object_path(key), text.into())
+            .await
+            .map(drop)
+            .map_err(io_error)
+    }
+
+    /// A small object; none if it does not exist. A key that may not list the bucket is denied access then.
+    pub(crate) async fn text(&self, key: &str) -> io::Result<Option<String>> {
+        use object_store::Error::{NotFound, PermissionDenied};
+        let bytes = match self.bucket.get(&self.object_path(key)).await {
+            Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
+            found => found.map_err(io_error)?.bytes().await.map_err(io_error)?,
+        };
+        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// Uploads a stream as it arrives.
+    pub(crate) async fn write(
+        &self,
+        key: &str,
+        mut bytes: impl Stream<Item = io::Result<Bytes>> + Unpin,
+    ) -> io::Result<PackageReference> {
+        let upload = self
+            .bucket
+            .put_multipart(&self.object_path(key))
+            .await
+            .map_err(io_error)?;
+        let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
+        let (mut hasher, mut size) = (Hasher::default(), 0);
+        while let Some(chunk) = bytes.next().await {
+            let sent = match chunk {
+                Ok(chunk) => {
+                    hasher.update(&chunk);
+                    size += chunk.len() as u64;
+                    upload.put(chunk);
+                    upload
+                        .wait_for_capacity(PARTS_AT_ONCE)
+                        .await
+                        .map_err(io_error)
+                }
+                Err(error) => Err(error),
+            };
+            if let Err(error) = sent {
+                if let Err(error) = upload.abort().await {
+                    tracing::warn!(key, %error, "could not abort the upload of a backup: a part of it stays in the bucket");
+                }
+                return Err(error);
+            }
+        }
+        upload.finish().await.map_err(io_error)?;
+        let digest = hasher.finish();
+        Ok(PackageReference { digest, size })
+    }
+
+    /// The bytes of an object. If they are not those that were written, the stream ends with an error.
+    pub(crate) async fn read(
+        &self,
+        key: &str,
+        content: &PackageReference,
+    ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let bytes = self.bytes(key).await?;
+        let digest = content.digest.clone();
+        let checked = stream::try_unfold(
+            (bytes, Hasher::default()),
+            move |(mut bytes, mut hasher)| {
+                let digest = digest.clone();
+                async move {
+                    match bytes.next().await {
+                        Some(chunk) => {
+                            let chunk = chunk?;
+                            hasher.update(&chunk);
+                            Ok(Some((chunk, (bytes, hasher))))
+                        }
+                        None if hasher.finish() == digest => Ok(None),
+                        None => Err(io::Error::other("the backup is damaged in its bucket")),
+                    }
+                }
+            },
+        );
+        Ok(checked.boxed())
+    }
+
+    /// Deletes objects; those that are already gone are fine.
+    pub(crate) async fn delete(&self, keys: &BTreeSet<String>) -> io::Result<()> {
+        for key in keys {
+            match self.bucket.delete(&self.object_path(key)).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(io_error(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// When an object was written; none if it does not exist.
+    pub(crate) async fn written(&self, key: &str) -> Option<Timestamp> {
+        let found = self.bucket.head(&self.object_path(key)).await.ok()?;
+        Some(time_of(&found))
+    }
+
+    /// The bytes of an object, unchecked.
+    pub(crate) async fn bytes(
+        &self,
+        key: &str,
+    ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let found = self
+            .bucket
+            .get(&self.object_path(key))
+            .await
+            .map_err(io_error)?;
+        Ok(found.into_stream().map_err(io_error).boxed())
+    }
+
+    /// The cluster's objects that are not known. The known ones are read last, because a backup is recorded after its
+    /// object was written.
+    pub(crate) async fn unknown(
+        &self,
+        cluster: &str,
+        known: impl FnOnce() -> BTreeSet<String>,
+    ) -> io::Result<Vec<UnknownBackup>> {
+        let found = self.bucket.list(Some(&self.object_path(cluster)));
+        let found: Vec<_> = found.try_collect().await.map_err(io_error)?;
+        let known: BTreeSet<Path> = known().iter().map(|key| self.object_path(key)).collect();
+        let unknown = found.iter().filter(|one| !known.contains(&one.location));
+        let views = unknown.filter_map(|one| {
+            let key = one.location.prefix_match(&self.prefix)?;
+            Some(UnknownBackup {
+                object: key.collect::<Path>().to_string(),
+                at: time_of(one),
+                size: one.size,
+            })
+        });
+        Ok(views.collect())
+    }
+}
+
+fn time_of(object: &ObjectMeta) -> Timestamp {
+    let written = object.last_modified.timestamp_millis();
+    Timestamp(u64::try_from(written).unwrap_or_default())
+}
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "the signature that `map_err` needs"
+)]
+fn io_error(error: object_store::Error) -> io::Error {
+    // Its message already includes the causes.
+    io::Error::other(error.to_string())
+}

@@ -1,0 +1,224 @@
+//! Writes and reads the bytes of backups, on the pacemakers or in a bucket.
+
+use std::io;
+
+use common::api::backups::BackupReason;
+use common::assignment::PackageReference;
+use common::digest::Hasher;
+use common::id::{ApplicationId, ServiceName};
+use common::size::ByteSize;
+use futures_util::StreamExt as _;
+use pacemaker_core::State;
+use pacemaker_core::command::{AddUpload, Command, CommitPackage};
+use pacemaker_core::data::{DueBackup, NO_SPACE, NightlyUsage};
+use pacemaker_core::records::backups::{Backup, BackupLocation, BackupOrder};
+use pacemaker_core::records::users::Scope;
+
+use super::bucket::{Store, TOTAL_TIMEOUT};
+use crate::auth::random::random_key;
+use crate::context::ClusterContext;
+use crate::data::gzip::{Trailer, ensure_compressed};
+use crate::data::{BackupRunner, StoredObject};
+use crate::services::Content;
+use crate::storage::blobs::{Packages, ReceiveError};
+
+/// The largest backup on the pacemakers, which all keep a copy. Larger ones belong in a bucket.
+const BACKUP_MAX_BYTES: u64 = 1 << 30;
+
+impl BackupRunner {
+    /// Stores a backup in the cluster's bucket, or on the pacemakers.
+    pub(in crate::data) async fn store(
+        &self,
+        due: &DueBackup,
+        bytes: Content,
+    ) -> io::Result<StoredObject> {
+        let (bytes, trailer) = Trailer::of(bytes);
+        let stored = |content: PackageReference, location| StoredObject {
+            reading: None,
+            restored_size: Some(trailer.unpacked_size(content.size)),
+            content,
+            location,
+        };
+        let current = self.context.read(|state| {
+            let buckets = state.buckets();
+            let number = buckets.current?;
+            // These names help people who look for a backup in the bucket after the cluster is lost.
+            let (workspace, name) = state.scope_names(Scope::Application(due.application));
+            Some((
+                number,
+                buckets.known.get(&number)?.clone(),
+                state.cluster()?.0.to_owned(),
+                format!("{}/{}", workspace?, name?),
+            ))
+        });
+        let Some((number, bucket, cluster, names)) = current else {
+            return Ok(stored(
+                self.store_on_majority(due, bytes).await?,
+                BackupLocation::Pacemakers,
+            ));
+        };
+        let store = Store::open(&bucket, &self.context.sealer, TOTAL_TIMEOUT)?;
+        // Another leader may be working on the same order. `RecordBackup` finds the order in the name.
+        let random =
+            random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
+        let (service, order) = (&due.service, due.order.order);
+        let key = format!("{cluster}/{names}/{service}/{order}-{random}.gz");
+        let content = store.write(&key, bytes).await?;
+        Ok(stored(content, BackupLocation::Bucket { number, key }))
+    }
+
+    pub(crate) async fn read(&self, backup: &Backup) -> io::Result<Content> {
+        read(&self.context, &self.packages, backup).await
+    }
+
+    /// Reads a whole object to learn its size and digest, because it will become a backup.
+    pub(in crate::data) async fn adopt(
+        &self,
+        location: &BackupLocation,
+    ) -> io::Result<StoredObject> {
+        let BackupLocation::Bucket { number, key } = location else {
+            return Err(io::Error::other("it is not in a bucket"));
+        };
+        let (mut bytes, trailer) = Trailer::of(self.open(*number)?.bytes(key).await?);
+        let (mut hasher, mut size) = (Hasher::default(), 0);
+        while let Some(chunk) = bytes.next().await {
+            let chunk = chunk?;
+            hasher.update(&chunk);
+            size += chunk.len() as u64;
+        }
+        let digest = hasher.finish();
+        Ok(StoredObject {
+            reading: None,
+            restored_size: Some(trailer.unpacked_size(size)),
+            content: PackageReference { digest, size },
+            location: location.clone(),
+        })
+    }
+
+    /// Opens a known bucket.
+    pub(crate) fn open(&self, number: u32) -> io::Result<Store> {
+        open(&self.context, number)
+    }
+
+    /// Stores a file that a user uploads, and returns the command that makes it a backup.
+    pub(crate) async fn store_upload(
+        &self,
+        application: ApplicationId,
+        service: ServiceName,
+        bytes: Content,
+    ) -> io::Result<AddUpload> {
+        let due = DueBackup {
+            application,
+            service,
+            order: BackupOrder {
+                order: self.context.replica.now().0,
+                occasion: Some(BackupReason::Upload),
+                ..BackupOrder::default()
+            },
+        };
+        let stored = self.store(&due, ensure_compressed(bytes).await?).await?;
+        Ok(AddUpload {
+            application,
+            service: due.service,
+            content: stored.content,
+            place: stored.location,
+            restored_size: stored.restored_size,
+        })
+    }
+
+    /// For a nightly backup, the space that all of them take on this disk, and may take.
+    async fn nightly_budget(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
+        let usage = |state: &State| state.nightly_usage(due.application, &due.service);
+        let usage = self
+            .context
+            .read(usage)
+            .filter(|_| due.order.is_scheduled_backup())?;
+        let store = self.packages.store.clone();
+        let free = crate::consensus::thread::spawn_blocking(move || store.free_bytes())
+            .await
+            .ok()??;
+        Some((usage, usage.budget(free)))
+    }
+
+    /// Deletes the oldest nightly backups if they take too much space. This only follows a new one, so that a disk that
+    /// is full for a moment costs no backups.
+    pub(crate) async fn trim_nightly(&self, due: &DueBackup) {
+        let Some((usage, budget)) = self.nightly_budget(due).await else {
+            return;
+        };
+        let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
+        for backup in self.context.read(surplus) {
+            let (application, service, number) =
+                (backup.application, &backup.service, backup.number);
+            tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_SPACE}");
+            self.note(Command::DeleteBackup(backup)).await;
+        }
+    }
+
+    /// Stores the bytes on a majority of the pacemakers.
+    async fn store_on_majority(
+        &self,
+        due: &DueBackup,
+        bytes: Content,
+    ) -> io::Result<PackageReference> {
+        let store = &self.packages.store;
+        let space = self
+            .nightly_budget(due)
+            .await
+            .map(|(usage, budget)| budget.saturating_sub(usage.reserved));
+        let space = space.filter(|space| *space < BACKUP_MAX_BYTES);
+        let received = store.receive_unnamed::<io::Error>(space.unwrap_or(BACKUP_MAX_BYTES), bytes);
+        let content = received.await.map_err(|error| match error {
+            ReceiveError::Io(error) => error,
+            ReceiveError::TooLong(most) => {
+                let limit = match space {
+                    Some(_) => {
+                        "but nightly backups may only use a quarter of a pacemaker's free disk"
+                    }
+                    None => "which is the limit on pacemakers",
+                };
+                let reason = format!(
+                    "it has more than {} even when compressed, {limit}: {NO_SPACE}",
+                    ByteSize(most)
+                );
+                io::Error::new(io::ErrorKind::StorageFull, reason)
+            }
+            error => io::Error::other(host::error_chain(&error)),
+        })?;
+        let guard = store.pin(&content.digest);
+        let pushed = self.packages.pushes.to_majority(&content).await;
+        pushed.map_err(|error| io::Error::other(error.to_string()))?;
+        let package = content.clone();
+        self.propose(Command::CommitPackage(CommitPackage { package }))
+            .await?;
+        drop(guard);
+        Ok(content)
+    }
+}
+
+/// Reads a backup from where it is stored.
+pub(crate) async fn read(
+    context: &ClusterContext,
+    packages: &Packages,
+    backup: &Backup,
+) -> io::Result<Content> {
+    match &backup.place {
+        BackupLocation::Pacemakers => packages.bytes(&backup.content).await,
+        BackupLocation::Bucket { number, key } => {
+            open(context, *number)?.read(key, &backup.content).await
+        }
+        BackupLocation::Archive => Err(io::Error::other("the archive must be replayed first")),
+        BackupLocation::Beside { .. } => {
+            let reason = "it is next to the live data, and was never written to a file: restore it";
+            Err(io::Error::other(reason))
+        }
+    }
+}
+
+fn open(context: &ClusterContext, bucket: u32) -> io::Result<Store> {
+    let known = |state: &State| state.buckets().known.get(&bucket).cloned();
+    let bucket = context.read(known);
+    let bucket =
+        bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
+    Store::open(&bucket, &context.sealer, TOTAL_TIMEOUT)
+}

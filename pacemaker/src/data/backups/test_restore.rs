@@ -1,0 +1,172 @@
+//! Test restores: a backup is loaded next to the live data as in a real restore, counted, and deleted again.
+//!
+//! Tests run one at a time, and give way to everything else that is done with a service.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use common::api::backups::{TestDepth, TestRestore};
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
+use common::time::Span;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordTestRestore};
+use pacemaker_core::data::{DueBackup, DueTest};
+use pacemaker_core::records::backups::BackupOrder;
+use tokio::time::Instant;
+
+use crate::data::BackupRunner;
+use crate::data::restores::RestoreResource;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::{SideDatabase, Transfer};
+
+/// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted one
+/// has left. No order has it.
+const NUMBER: u64 = 0;
+/// The time between two looks for backups to test.
+const POLL_DELAY: Duration = Duration::from_secs(5);
+/// A failure only counts if it happens twice, because an import or a restart of the server can disturb a test.
+const TRIES: u32 = 2;
+
+/// The duty to test backups.
+#[derive(Clone, Debug)]
+pub(crate) struct TestRestores(pub(crate) BackupRunner);
+
+/// The failures of each service's test that have not been recorded yet.
+type Failures = BTreeMap<(ApplicationId, ServiceName), u32>;
+
+impl Duty for TestRestores {
+    type Key = ();
+    type Task = Failures;
+
+    fn due(&mut self, _: &State) -> Vec<((), Failures)> {
+        vec![((), Failures::new())]
+    }
+
+    async fn attempt(&self, failures: &mut Failures) -> AttemptOutcome {
+        let replica = &self.0.context.replica;
+        let now = replica.now();
+        let earlier = std::mem::take(failures);
+        for due in replica.read(|state| state.due_tests(now)) {
+            let Some(test) = self.0.try_test(&due).await else {
+                continue;
+            };
+            let (application, service) = (due.application, due.service);
+            if let Some(reason) = &test.failure {
+                let key = (application, service.clone());
+                let count = earlier.get(&key).map_or(1, |count| count + 1);
+                if count < TRIES {
+                    failures.insert(key, count);
+                    continue;
+                }
+                tracing::error!(%application, %service, backup = test.backup, reason, "could not restore a backup in a test");
+            }
+            let command = RecordTestRestore {
+                application,
+                service,
+                test,
+            };
+            self.0.note(Command::RecordTestRestore(command)).await;
+        }
+        AttemptOutcome::RetryAfter(POLL_DELAY)
+    }
+}
+
+impl BackupRunner {
+    /// Runs a test, and removes its data. There is no result if it had to wait, or says nothing about the backup.
+    async fn try_test(&self, due: &DueTest) -> Option<TestRestore> {
+        let (application, service) = (due.application, &due.service);
+        if !self.is_good_time(due).await {
+            return None;
+        }
+        let transfer = Transfer::new(application, service, &self.context).ok()?;
+        let replica = &self.context.replica;
+        let is_needed = |state: &State| (!state.may_test(application, service)).then_some(());
+        let started = Instant::now();
+        let outcome = tokio::select! {
+            biased;
+            () = replica.wait_for(is_needed) => None,
+            outcome = self.test(due, &transfer) => Some(outcome),
+        };
+        let took = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+        if let Err(error) = transfer.discard(SideDatabase::Loaded(NUMBER)).await {
+            tracing::info!(%application, %service, %error, "could not delete the data of a test restore: the next one will");
+        }
+        let (contents, failure) = match outcome? {
+            Ok(contents) => (contents, None),
+            Err(error) if is_unreachable(&error) => {
+                tracing::debug!(%application, %service, %error, "could not reach a service to test its backup");
+                return None;
+            }
+            Err(error) => (None, Some(error.to_string())),
+        };
+        Some(TestRestore {
+            backup: due.backup.number,
+            depth: due.depth,
+            at: replica.now(),
+            took,
+            contents,
+            failure,
+        })
+    }
+
+    /// False while hearts of an earlier release might get the task, or the test can wait for a busy machine.
+    async fn is_good_time(&self, due: &DueTest) -> bool {
+        let Ok(reports) = self.leader.local_reports().await else {
+            return false;
+        };
+        let mut hearts = reports.hearts.values();
+        if hearts.any(|heart| !heart.report.protocol.supports(Feature::TemporaryBackups)) {
+            return false;
+        }
+        let machine = self.machine_of(due.application, &due.service).await;
+        // Idle means that half of the processors are free.
+        let is_busy = machine.is_some_and(|(load, _)| load.load_milli > u64::from(load.cpus) * 500);
+        !(due.can_wait && is_busy)
+    }
+
+    /// Loads the backup, and returns what the client has counted.
+    async fn test(&self, test: &DueTest, transfer: &Transfer) -> io::Result<Option<String>> {
+        let due = DueBackup {
+            application: test.application,
+            service: test.service.clone(),
+            order: BackupOrder {
+                order: NUMBER,
+                ..BackupOrder::default()
+            },
+        };
+        let attempt = (&due, &mut Vec::new());
+        if !transfer.has_client() {
+            return self
+                .load(attempt, transfer, &test.backup)
+                .await
+                .map(|()| None);
+        }
+        let mut args = vec!["test"];
+        match test.depth {
+            TestDepth::Schema => args.push("--schema"),
+            TestDepth::Full => {
+                self.check_capacity(&attempt, &test.backup, RestoreResource::DiskForTest)
+                    .await?;
+            }
+        }
+        let database = transfer.prepare(NUMBER).await?;
+        args.extend(
+            database
+                .iter()
+                .flat_map(|name| ["--database", name.as_str()]),
+        );
+        let output = self.feed_backup(attempt, &args, &test.backup).await?;
+        let output = String::from_utf8_lossy(&output);
+        Ok(output.lines().next_back().map(str::to_owned))
+    }
+}
+
+fn is_unreachable(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionRefused, Interrupted, NotConnected, TimedOut};
+    matches!(
+        error.kind(),
+        ConnectionRefused | Interrupted | NotConnected | TimedOut
+    )
+}

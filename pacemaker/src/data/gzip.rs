@@ -1,0 +1,114 @@
+//! Compresses backups, and finds their unpacked size without unpacking them: the last four bytes of a gzip file have the
+//! size modulo 4 GB.
+
+use std::io::{self, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use crate::services::Content;
+
+/// The first bytes of gzip files.
+const MAGIC: &[u8] = &[0x1f, 0x8b];
+
+/// Compresses a stream.
+pub(crate) fn compress(content: Content) -> Content {
+    let encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = stream::try_unfold(Some((content, encoder)), |state| async move {
+        let Some((mut content, mut encoder)) = state else {
+            return Ok(None);
+        };
+        while let Some(chunk) = content.next().await {
+            encoder.write_all(&chunk?)?;
+            if !encoder.get_ref().is_empty() {
+                let ready = Bytes::from(std::mem::take(encoder.get_mut()));
+                return Ok(Some((ready, Some((content, encoder)))));
+            }
+        }
+        Ok(Some((Bytes::from(encoder.finish()?), None)))
+    });
+    compressed.boxed()
+}
+
+/// Compresses a stream, unless it already is compressed.
+pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Content> {
+    let mut prefix = Vec::new();
+    while prefix.len() < MAGIC.len()
+        && let Some(chunk) = content.try_next().await?
+    {
+        prefix.extend_from_slice(&chunk);
+    }
+    if prefix.is_empty() {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the file is empty",
+        ));
+    }
+    let is_gzip = prefix.starts_with(MAGIC);
+    let content = stream::iter([Ok(prefix.into())]).chain(content).boxed();
+    Ok(if is_gzip { content } else { compress(content) })
+}
+
+/// The last four bytes of a stream.
+pub(super) struct Trailer(Arc<AtomicU32>);
+
+impl Trailer {
+    /// Remembers the last bytes of a stream as it passes through.
+    pub(crate) fn of(bytes: Content) -> (Content, Self) {
+        let trailer = Arc::new(AtomicU32::new(0));
+        let seen = Arc::clone(&trailer);
+        let bytes = bytes.inspect_ok(move |chunk| {
+            let last = &chunk[chunk.len().saturating_sub(4)..];
+            let known = seen.load(Ordering::Relaxed);
+            let known = last
+                .iter()
+                .fold(known, |known, byte| known >> 8 | u32::from(*byte) << 24);
+            seen.store(known, Ordering::Relaxed);
+        });
+        (bytes.boxed(), Self(trailer))
+    }
+
+    /// The smallest size that is possible for this many packed bytes.
+    pub(super) fn unpacked_size(&self, compressed: u64) -> u64 {
+        let size = u64::from(self.0.load(Ordering::Relaxed));
+        // Data that cannot be compressed becomes slightly longer.
+        let minimum = compressed.saturating_sub(compressed / 64 + 1_024);
+        let missing = minimum.saturating_sub(size).div_ceil(1 << 32);
+        size.saturating_add(missing << 32)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn length_is_read_from_the_trailer_however_the_stream_is_split() {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&[7; 100_000]).unwrap();
+        let compressed = encoder.finish().unwrap();
+        for length in [1, 3, compressed.len()] {
+            let chunks: Vec<_> = compressed
+                .chunks(length)
+                .map(|chunk| Ok(Bytes::copy_from_slice(chunk)))
+                .collect();
+            let (bytes, trailer) = Trailer::of(stream::iter(chunks).boxed());
+
+            bytes.try_collect::<Vec<Bytes>>().await.unwrap();
+
+            assert_eq!(trailer.unpacked_size(compressed.len() as u64), 100_000);
+        }
+    }
+
+    #[test]
+    fn size_above_four_gigabytes_is_estimated_from_the_compressed_size() {
+        let trailer = Trailer(Arc::new(AtomicU32::new(5)));
+
+        assert_eq!(trailer.unpacked_size(30), 5);
+        assert_eq!(trailer.unpacked_size(9 << 30), (3 << 32) + 5);
+    }
+}

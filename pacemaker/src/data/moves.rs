@@ -1,0 +1,206 @@
+//! Moves and takeovers: the files stream to another heart or come from its standby, and then the application starts there.
+
+pub(super) mod drains;
+
+use std::io;
+use std::time::Duration;
+
+use common::assignment::TEMPORARY_COPY;
+use common::id::{ApplicationId, NodeId};
+use common::protocol::Feature;
+use futures_util::stream;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordLoaded};
+use pacemaker_core::data::{DueBackup, MoveProgress};
+use pacemaker_core::records::services::Move;
+use tokio::time::Instant;
+
+use super::client::output;
+use super::file_stream::FileStream;
+use super::{Attempt, BackupRunner, StoredObject};
+use crate::services;
+
+/// How long a running server may take to answer: one that has much to read opens its port before it is ready.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of the release that gives an application the new address of a server. It needs no build.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time between two attempts to reach the server, or two looks at the reports of nodes.
+const DELAY: Duration = Duration::from_millis(500);
+
+impl BackupRunner {
+    /// Takes the next step of a move.
+    pub(super) async fn move_files(
+        &self,
+        attempt: Attempt<'_>,
+        moves: Move,
+    ) -> io::Result<Option<StoredObject>> {
+        let due = attempt.0;
+        if moves.has_arrived {
+            let mut arrival = self.await_arrival(due.application).await;
+            let is_outdated = |state: &State| state.is_old_address_in_use(due.application);
+            if moves.is_takeover && self.context.read(is_outdated) {
+                self.await_users(due.application).await?;
+                // It may have failed only because its database has moved too.
+                arrival = self.await_arrival(due.application).await;
+            }
+            return arrival.map(|()| None);
+        }
+        if moves.is_takeover {
+            return self.take_over(due, moves).await.map(|()| None);
+        }
+        if due.order.restore.is_none() && self.can_stream(moves).await? {
+            return self.stream_move(due, moves).await.map(|()| None);
+        }
+        // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
+        self.switch(due).await?;
+        if let Some(packed) = &due.order.restore {
+            return self
+                .feed_backup(attempt, &["unpack"], packed)
+                .await
+                .map(|_| None);
+        }
+        let packing = self.client(attempt, &["pack"], stream::empty()).await?;
+        self.store(due, output(packing, |_| ())).await.map(Some)
+    }
+
+    async fn can_stream(&self, moves: Move) -> io::Result<bool> {
+        let reports = self
+            .leader
+            .local_reports()
+            .await
+            .map_err(io::Error::other)?;
+        let is_new = |node| {
+            let heart = reports.hearts.get(&node).ok_or_else(|| {
+                io::Error::other(format!("node {node} has not reported to this leader"))
+            })?;
+            io::Result::Ok(heart.report.protocol.supports(Feature::LiveMoves))
+        };
+        Ok(self.supports(Feature::LiveMoves) && is_new(moves.from)? && is_new(moves.to)?)
+    }
+
+    /// Copies the files while the application runs, stops it, and copies the rest.
+    async fn stream_move(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
+        // An earlier attempt may have stopped the application.
+        self.propose(Command::RecordLoaded(RecordLoaded {
+            is_undone: true,
+            ..RecordLoaded::of(due)
+        }))
+        .await?;
+        let tasks: [&[&str]; 2] = [&["send"], &["receive"]];
+        self.stream_files(ends_of(due, moves), tasks, Some(self.switch(due)))
+            .await?;
+        Ok(())
+    }
+
+    /// Puts the copy of a standby in place, once nothing that the leader reaches uses the old instances.
+    async fn take_over(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
+        let index = self.context.read(State::applied);
+        loop {
+            let reports = self
+                .leader
+                .local_reports()
+                .await
+                .map_err(io::Error::other)?;
+            if self
+                .context
+                .read(|state| state.has_reached_all_nodes(index, &reports))
+            {
+                return self.run_on_target(ends_of(due, moves), "take-over").await;
+            }
+            tokio::time::sleep_until(Instant::now() + DELAY).await;
+        }
+    }
+
+    /// Waits until an application, or those that use a server, have the new addresses of servers.
+    async fn await_users(&self, id: ApplicationId) -> io::Result<()> {
+        let has_followed = |state: &State| (!state.is_old_address_in_use(id)).then_some(());
+        let followed = self.context.replica.wait_for(has_followed);
+        tokio::time::timeout(RELEASE_TIMEOUT, followed).await.map_err(|_| {
+            io::Error::other("the standby has taken over, but an application still has the old address: `pm job list` shows why its release has not succeeded")
+        })
+    }
+
+    /// Deletes the incomplete copy on the target of a move that has ended. A receiver without input does that, and fails.
+    pub(super) async fn abandon_move(&self, due: &DueBackup) {
+        if let Some(moves) = due
+            .order
+            .moves
+            .filter(|moves| !moves.has_arrived && moves.standby.is_none())
+        {
+            let outcome = self.run_on_target(ends_of(due, moves), "receive").await;
+            tracing::debug!(application = %due.application, ?outcome, "gave up a move");
+        }
+    }
+
+    /// The best node for the files of an application that is not among `tried`, and whose programs can read them.
+    pub(super) async fn node_for_files(
+        &self,
+        id: ApplicationId,
+        tried: &[NodeId],
+    ) -> Option<NodeId> {
+        let reports = self.leader.local_reports().await.ok()?;
+        let served = self
+            .context
+            .read(|state| state.applications().get(&id)?.serves.clone());
+        // A server that is not running cannot tell its version.
+        let version = match &served {
+            Some(one) => services::version(one.application, &one.service, &self.context)
+                .await
+                .ok(),
+            None => None,
+        };
+        self.context.read(|state| {
+            state.nodes_for_files(id).into_iter().find(|node| {
+                let heart = reports.hearts.get(node);
+                let can_read =
+                    served
+                        .as_ref()
+                        .zip(version.as_ref())
+                        .is_none_or(|(one, version)| {
+                            state
+                                .check_version(one.application, &one.service, *node, version)
+                                .is_ok()
+                        });
+                can_read
+                    && !tried.contains(node)
+                    && heart.is_some_and(|heart| heart.report.protocol.supports(Feature::LiveMoves))
+            })
+        })
+    }
+
+    /// Waits until an application runs where its files were moved. An error says why it does not.
+    pub(super) async fn await_arrival(&self, application: ApplicationId) -> io::Result<()> {
+        let replica = &self.context.replica;
+        let arrival = |state: &State| match state.arrival_progress(application) {
+            MoveProgress::Running => Some(Ok(())),
+            MoveProgress::Failed(reason) => Some(Err(io::Error::other(reason))),
+            MoveProgress::Starting => None,
+        };
+        replica.wait_for(arrival).await?;
+        let serves = replica.read(|state| state.applications().get(&application)?.serves.clone());
+        let Some(serves) = serves else {
+            return Ok(());
+        };
+        let until = Instant::now() + TIMEOUT;
+        let context = self.context.clone();
+        while let Err(error) =
+            services::version(serves.application, &serves.service, &context).await
+        {
+            if Instant::now() > until {
+                let reason = format!("its server runs there, but does not answer: {error}");
+                return Err(io::Error::other(reason));
+            }
+            tokio::time::sleep_until(Instant::now() + DELAY).await;
+        }
+        Ok(())
+    }
+}
+
+fn ends_of(due: &DueBackup, moves: Move) -> FileStream {
+    FileStream {
+        application: due.application,
+        from: moves.from,
+        to: moves.to,
+        copy: moves.standby.unwrap_or(TEMPORARY_COPY),
+    }
+}

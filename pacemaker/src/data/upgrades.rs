@@ -1,0 +1,207 @@
+//! Upgrades of managed servers: the leader carries out their steps, and deletes the old data after a week.
+//!
+//! The work is done by tasks in the server's own sandbox (`heart::runtimes::server`, module `upgrade`). Each can be repeated, so
+//! that the next leader can take over.
+
+use std::io;
+use std::time::Duration;
+
+use common::id::ApplicationId;
+use futures_util::stream;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordOldDataDeleted, RecordUpgrade};
+use pacemaker_core::data::UpgradeOutcome;
+use pacemaker_core::instances::ClientPurpose;
+use pacemaker_core::records::services::ServiceReference;
+use pacemaker_core::records::upgrades::{MajorVersions, Upgrade, UpgradeStep};
+
+use super::{BackupRunner, DELAY, TRIES};
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::nodes::task::ClientRequest;
+use crate::services;
+
+/// The exit code of a task that has failed, as opposed to one that was killed.
+const TASK_FAILED: u8 = 1;
+/// The time between two attempts to delete old data, which is not urgent.
+const DELETION_DELAY: Duration = Duration::from_secs(60);
+
+/// The duty to carry out upgrades.
+#[derive(Clone, Debug)]
+pub(crate) struct Upgrades(pub(crate) BackupRunner);
+
+/// A step of an upgrade, and how often it has been tried.
+#[derive(Debug)]
+pub(crate) struct PendingStep {
+    server: ApplicationId,
+    serves: ServiceReference,
+    upgrade: Upgrade,
+    tries: u32,
+}
+
+impl Duty for Upgrades {
+    type Key = (ApplicationId, u64, UpgradeStep);
+    type Task = PendingStep;
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, PendingStep)> {
+        let steps = state.applications().values().filter_map(|server| {
+            let (serves, upgrade) = server.serves.as_ref().zip(server.upgrade.as_deref())?;
+            let pending = PendingStep {
+                server: server.id,
+                serves: serves.clone(),
+                upgrade: upgrade.clone(),
+                tries: 0,
+            };
+            Some(((server.id, upgrade.order, upgrade.step), pending))
+        });
+        steps.collect()
+    }
+
+    async fn attempt(&self, pending: &mut PendingStep) -> AttemptOutcome {
+        pending.tries += 1;
+        let (server, upgrade) = (pending.server, &pending.upgrade);
+        let is_gone = |state: &State| {
+            let is_gone = state.upgrade_of(server).is_none() || state.node(upgrade.node).is_none();
+            is_gone.then_some(())
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = self.0.context.replica.wait_for(is_gone) => {
+                Ok(UpgradeOutcome::Failed("its machine was removed".to_owned()))
+            }
+            outcome = self.0.take_step(pending) => outcome,
+        };
+        let outcome = match outcome {
+            Ok(outcome) => outcome,
+            // Another attempt at a task that has failed would only keep the server stopped for longer.
+            Err(error) if pending.tries < TRIES && error.kind() != io::ErrorKind::InvalidData => {
+                tracing::info!(%server, %error, "could not carry out a step of an upgrade: trying again");
+                return AttemptOutcome::RetryAfter(DELAY);
+            }
+            Err(error) => UpgradeOutcome::Failed(error.to_string()),
+        };
+        let command = RecordUpgrade {
+            server,
+            order: upgrade.order,
+            step: upgrade.step,
+            outcome,
+        };
+        self.0.note(Command::RecordUpgrade(command)).await;
+        AttemptOutcome::Done
+    }
+}
+
+/// The duty to delete the data that upgrades replaced.
+#[derive(Clone, Debug)]
+pub(crate) struct OldDataDeletions(pub(crate) BackupRunner);
+
+impl Duty for OldDataDeletions {
+    type Key = RecordOldDataDeleted;
+    type Task = RecordOldDataDeleted;
+
+    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
+        let expired = state.expired_old_data(self.0.context.replica.now());
+        expired.into_iter().map(|old| (old, old)).collect()
+    }
+
+    async fn attempt(&self, old: &mut RecordOldDataDeleted) -> AttemptOutcome {
+        let (server, replica) = (old.server, &self.0.context.replica);
+        let now = replica.now();
+        if !replica.read(|state| state.expired_old_data(now).contains(old)) {
+            return AttemptOutcome::Done;
+        }
+        if let Err(error) = self.0.server_task(server, "delete", &[old.number]).await {
+            tracing::info!(%server, %error, "could not delete the data that an upgrade replaced: trying again in a minute");
+            return AttemptOutcome::RetryAfter(DELETION_DELAY);
+        }
+        self.0.note(Command::RecordOldDataDeleted(*old)).await;
+        AttemptOutcome::Done
+    }
+}
+
+impl BackupRunner {
+    async fn take_step(&self, pending: &PendingStep) -> io::Result<UpgradeOutcome> {
+        let (server, serves, upgrade) = (pending.server, &pending.serves, &pending.upgrade);
+        let replica = &self.context.replica;
+        let is_idle = |state: &State| (!state.has_order(serves)).then_some(());
+        match upgrade.step {
+            UpgradeStep::Check => {
+                replica.wait_for(is_idle).await;
+                let output = match upgrade.fetches {
+                    Some(major) => {
+                        self.server_task(server, "check-to", &[major.into()])
+                            .await?
+                    }
+                    None => {
+                        self.server_task(server, "check", upgrade.undoes.as_slice())
+                            .await?
+                    }
+                };
+                let (from, to) = output.split_once(' ').unwrap_or_default();
+                let (from, to) = (major(from)?, major(to)?);
+                Ok(UpgradeOutcome::Possible(MajorVersions { from, to }))
+            }
+            UpgradeStep::BackUp => {
+                replica.wait_for(is_idle).await;
+                Ok(UpgradeOutcome::Done)
+            }
+            UpgradeStep::Fetch => Ok(replica
+                .wait_for(|state| state.outcome_of_fetch(server))
+                .await),
+            UpgradeStep::Switch => {
+                self.await_stopped(server, Some(upgrade.node)).await?;
+                let (task, number) = match upgrade.undoes {
+                    Some(number) => ("undo", number),
+                    None => ("upgrade", upgrade.order),
+                };
+                let numbers = [number, upgrade.versions.to.into()];
+                self.server_task(server, task, &numbers).await?;
+                Ok(UpgradeOutcome::Done)
+            }
+            UpgradeStep::Start => {
+                self.await_arrival(server).await?;
+                let context = self.context.clone();
+                let version = services::version(serves.application, &serves.service, &context);
+                major(&version.await?).map(UpgradeOutcome::Serving)
+            }
+        }
+    }
+
+    /// Runs a task in a server's sandbox, and returns its output. If the task itself reports a failure, the error has
+    /// the kind `InvalidData`.
+    async fn server_task(
+        &self,
+        server: ApplicationId,
+        task: &str,
+        numbers: &[u64],
+    ) -> io::Result<String> {
+        let args = ["server", "task", task].map(str::to_owned).into_iter();
+        let args = args.chain(numbers.iter().map(u64::to_string)).collect();
+        let mut tried = Vec::new();
+        let started = self.one_offs.run_client(
+            ClientRequest {
+                application: server,
+                purpose: ClientPurpose::Files,
+            },
+            &mut tried,
+            args,
+            stream::empty(),
+        );
+        let outcome = started.await.map_err(io::Error::other)?.finish().await;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        match (outcome.end.code, outcome.end.message) {
+            (Some(0), _) => Ok(text(&outcome.output)),
+            (Some(TASK_FAILED), _) => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                text(&outcome.errors),
+            )),
+            (_, Some(message)) => Err(io::Error::other(message)),
+            (_, None) => Err(io::Error::other("its process was killed")),
+        }
+    }
+}
+
+/// `17` of `17.2`.
+fn major(version: &str) -> io::Result<u32> {
+    let major = version.split('.').next().unwrap_or_default().parse();
+    major.map_err(|_| io::Error::other(format!("`{version}` is not a version of PostgreSQL")))
+}

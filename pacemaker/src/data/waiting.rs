@@ -1,0 +1,171 @@
+//! The waits of an order: for its machine, its turn and its switch. The log of its job says which one it is in.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::id::{ApplicationId, JobId, NodeId};
+use common::protocol::Feature;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordLoaded};
+use pacemaker_core::data::DueBackup;
+use pacemaker_core::records::backups::OrderStage;
+use tokio::sync::Semaphore;
+
+use super::BackupRunner;
+use crate::consensus::replica::Replica;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::storage::blobs::JobLogs;
+
+/// The time after which running work no longer keeps the next one waiting, because it may be stuck.
+const PERMIT_HOLD_MAX: Duration = Duration::from_secs(30);
+/// The longest wait of an attempt to restore. A new server starts in seconds, and a machine reboots in minutes.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(200);
+/// The same for other orders. A waiting backup would block a restore, and a move may have stopped its application.
+const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Limits the work that begins at once, because each reads or writes a whole service.
+#[derive(Debug)]
+pub(crate) struct BackupPermits {
+    pub(super) backups: Semaphore,
+    /// Also for moves. Users wait for these, so they do not queue behind backups.
+    pub(super) restores: Semaphore,
+    /// For the rounds of standbys, most of which find little to copy.
+    pub(super) rounds: Semaphore,
+}
+
+impl Default for BackupPermits {
+    fn default() -> Self {
+        Self {
+            backups: Semaphore::new(2),
+            restores: Semaphore::new(4),
+            rounds: Semaphore::new(8),
+        }
+    }
+}
+
+/// Does work when its turn has come.
+pub(super) async fn with_permit<T>(permits: &Semaphore, work: impl Future<Output = T>) -> T {
+    let (permit, mut work) = (permits.acquire().await, Box::pin(work));
+    let early = tokio::time::timeout(PERMIT_HOLD_MAX, &mut work).await;
+    drop(permit);
+    match early {
+        Ok(outcome) => outcome,
+        Err(_) => work.await,
+    }
+}
+
+impl BackupRunner {
+    /// Resolves when an order can begin.
+    pub(super) async fn ready(&self, due: &DueBackup) -> io::Result<()> {
+        let replica = &self.context.replica;
+        let is_restore = due.order.restore.is_some() && due.order.moves.is_none();
+        replica
+            .wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(()))
+            .await;
+        let cleared = replica.wait_for(|state| state.blocker_of(due).is_none().then_some(()));
+        let timeout = if is_restore {
+            RESTORE_TIMEOUT
+        } else {
+            OTHER_TIMEOUT
+        };
+        tokio::time::timeout(timeout, cleared).await.or_else(|_| {
+            let blocker = replica.read(|state| state.blocker_of(due));
+            blocker.map_or(Ok(()), |reason| {
+                Err(io::Error::new(io::ErrorKind::TimedOut, reason))
+            })
+        })
+    }
+
+    /// Records that the bulk of the data is copied, and resolves when the live data may be replaced.
+    pub(super) async fn switch(&self, due: &DueBackup) -> io::Result<()> {
+        let (application, service, order) = (due.application, &due.service, due.order.order);
+        let replica = &self.context.replica;
+        let mut holds = due.order.moves.is_some();
+        if self.supports(Feature::DataJobs) {
+            self.propose(Command::RecordLoaded(RecordLoaded::of(due)))
+                .await?;
+            let stage = |state: &State| {
+                state
+                    .pending_order(application, service, order)
+                    .filter(|one| one.is_switching())?
+                    .stage
+            };
+            holds = replica.wait_for(stage).await == OrderStage::Holding;
+        }
+        if holds {
+            let node = replica.read(|state| state.applications().get(&application)?.data_node);
+            self.await_stopped(
+                application,
+                due.order.moves.map(|moves| moves.from).or(node),
+            )
+            .await?;
+        }
+        if let Some(server) = self.image_server(due) {
+            let node = replica.read(|state| state.applications().get(&server)?.data_node);
+            self.await_stopped(server, node).await?;
+        }
+        Ok(())
+    }
+
+    /// Resolves when no process of an application is running. If its node does not answer, this cannot be known.
+    pub(super) async fn await_stopped(
+        &self,
+        application: ApplicationId,
+        node: Option<NodeId>,
+    ) -> io::Result<()> {
+        let check = |state: &State| {
+            if state.is_stopped(application) {
+                return Some(Ok(()));
+            }
+            let is_silent = node.is_some_and(|node| state.is_silent(node));
+            is_silent.then(|| Err(io::Error::other("its machine does not answer")))
+        };
+        self.context.replica.wait_for(check).await
+    }
+}
+
+/// The duty to write what each job on data is doing or waiting for into its log.
+#[derive(Clone)]
+pub(crate) struct JobProgress {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) logs: JobLogs,
+}
+
+impl Duty for JobProgress {
+    type Key = JobId;
+    type Task = JobId;
+
+    fn due(&mut self, state: &State) -> Vec<(JobId, JobId)> {
+        state.data_jobs().map(|job| (job, job)).collect()
+    }
+
+    async fn attempt(&self, job: &mut JobId) -> AttemptOutcome {
+        let progress = |state: &State| state.progress_of(*job);
+        if let Some(line) = self.replica.read(progress) {
+            self.logs.add_line(*job, &format!("{line}\n")).await;
+            self.replica
+                .wait_for(|state| (progress(state).as_ref() != Some(&line)).then_some(()))
+                .await;
+        }
+        AttemptOutcome::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stuck_work_delays_the_next_for_one_turn() {
+        let (permits, started) = (Semaphore::new(1), tokio::time::Instant::now());
+
+        let waited = tokio::select! {
+        biased;
+        never = with_permit(&permits, std::future::pending()) => never,
+        waited = with_permit(&permits, async { started.elapsed() }) => waited,
+        };
+
+        assert_eq!(waited, PERMIT_HOLD_MAX);
+    }
+}
