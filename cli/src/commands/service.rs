@@ -6,15 +6,16 @@
 //! The commands run inside the application. So everyone who may run commands there can use its services, from any
 //! machine and without a database account of their own, and exported data is not stored on the way.
 
-pub(crate) mod backup;
+mod backup;
 mod change;
 mod clone;
 mod copy;
 mod empty;
 mod list;
 mod moving;
+pub(crate) mod orders;
 mod recover;
-pub(crate) mod restore;
+mod restore;
 mod sets;
 mod standby;
 pub(crate) mod store;
@@ -38,9 +39,9 @@ use super::run::{run_attached, terminal};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 
-pub(crate) use self::backup::follow as follow_order;
 pub(crate) use self::change::has_final_backup;
-pub(crate) use self::restore::{describe_restore, run_restore as order_restore};
+pub(crate) use self::orders::follow as follow_order;
+pub(crate) use self::orders::{describe_restore, run_restore as order_restore};
 pub(crate) use self::sets::make_set;
 pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;

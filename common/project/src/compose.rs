@@ -15,6 +15,7 @@ mod secrets;
 mod service;
 mod sites;
 mod templates;
+mod translation;
 
 use std::rc::Rc;
 

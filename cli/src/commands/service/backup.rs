@@ -1,24 +1,16 @@
 //! `pm service backup`: makes, schedules, downloads and deletes backups.
 
-use std::time::Duration;
-
 use clap::Args;
-use common::api::applications::{ServiceView, VIEW};
-use common::api::backups::{BackupReason, TEMPORARY, TemporaryRequest};
 use common::api::buckets::{ADOPT, AdoptRequest};
-use common::api::services::{
-    BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, OrderAccepted, OrderView, PLAN, PlanRequest,
-};
-use common::id::{ApplicationId, JobId, ServiceName};
-use common::size::ByteSize;
-use host::printable;
+use common::api::services::{BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, PLAN, PlanRequest};
+use common::id::{ApplicationId, ServiceName};
 use serde_json::json;
-use tokio::time::Instant;
 
+use super::orders::{ServiceRef, describe_newest, follow, wait_for_backup};
 use super::transfer::write_out;
 use super::{ServiceTarget, find};
 use crate::connection::{Connection, idempotency_key};
-use crate::error::{CommandError, CommandResult, code};
+use crate::error::CommandResult;
 use crate::terminal::value;
 
 /// Arguments of `pm service backup`.
@@ -55,8 +47,6 @@ pub(crate) struct BackupArguments {
 
 /// The default number of backups that are kept.
 const DEFAULT_KEEP: u32 = 7;
-/// The time between two requests for the state of a task.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 fn hours(text: &str) -> Result<u32, String> {
     const HOUR_MS: u64 = 3_600_000;
@@ -131,24 +121,6 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
     connection.print(&created, |_| describe_newest(&service))
 }
 
-/// The message about a backup that was just made.
-pub(super) fn describe_newest(service: &ServiceView) -> String {
-    let Some(backup) = service.backups.iter().max_by_key(|backup| backup.number) else {
-        return "Made the backup, which newer ones have already replaced.".to_owned();
-    };
-    let consistency = backup
-        .consistency
-        .as_ref()
-        .map(|one| format!(" {}", printable(&one.describe())));
-    format!(
-        "Made backup {} of `{}` ({}).{}",
-        backup.number,
-        service.name,
-        ByteSize(backup.size),
-        consistency.unwrap_or_default()
-    )
-}
-
 async fn schedule(
     connection: &Connection,
     application: ApplicationId,
@@ -167,143 +139,4 @@ async fn schedule(
         }
         None => format!("Stopped the scheduled backups of `{service}`."),
     })
-}
-
-/// Makes a backup that is kept for a week, and returns its number.
-pub(super) async fn make_temporary(
-    connection: &Connection,
-    application: ApplicationId,
-    service: &ServiceName,
-    occasion: BackupReason,
-) -> CommandResult<u64> {
-    let action = format!("back up `{service}`");
-    wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
-    let names = (application, service.clone());
-    let request = TemporaryRequest { occasion };
-    let accepted = connection
-        .change(&TEMPORARY, names, &request, &action)
-        .await?;
-    let backups = follow(
-        connection,
-        ServiceRef::new(application, service),
-        accepted,
-        &action,
-    )
-    .await?
-    .backups;
-    let created = backups
-        .iter()
-        .filter(|backup| backup.occasion == Some(occasion));
-    let number = created.map(|backup| backup.number).max();
-    number.ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
-}
-
-/// A service of an application.
-#[derive(Clone, Copy)]
-pub(crate) struct ServiceRef<'a> {
-    pub(crate) application: ApplicationId,
-    pub(crate) service: &'a ServiceName,
-}
-
-impl<'a> ServiceRef<'a> {
-    pub(crate) fn new(application: ApplicationId, service: &'a ServiceName) -> Self {
-        Self {
-            application,
-            service,
-        }
-    }
-}
-
-/// Waits for a backup that is being made, such as the nightly one, because a service does one thing at a time.
-pub(super) async fn wait_for_backup(
-    connection: &Connection,
-    names: ServiceRef<'_>,
-    action: &str,
-) -> CommandResult {
-    let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
-    wait_until(connection, names, action, is_idle)
-        .await
-        .map(|_| ())
-}
-
-/// Shows the progress of a restore or a move until its job has ended. The caller reports a failure of the work.
-pub(super) async fn show_job(
-    connection: &Connection,
-    job: Option<JobId>,
-    action: &str,
-) -> CommandResult {
-    let Some(job) = job else { return Ok(()) };
-    connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
-    match crate::connection::follow::follow(connection, job, action).await {
-        Err(error) if error.code != code::JOB_FAILED => Err(error),
-        Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-/// Shows the job of an order, and waits until that is done.
-pub(super) async fn complete(
-    connection: &Connection,
-    names: ServiceRef<'_>,
-    accepted: OrderAccepted,
-    action: &str,
-) -> CommandResult<ServiceView> {
-    show_job(connection, accepted.job, action).await?;
-    follow(connection, names, accepted, action).await
-}
-
-/// Waits until a task is done. It continues even if this command is interrupted.
-pub(crate) async fn follow(
-    connection: &Connection,
-    names: ServiceRef<'_>,
-    accepted: OrderAccepted,
-    action: &str,
-) -> CommandResult<ServiceView> {
-    let at = accepted.at.as_ref();
-    let names = at.map_or(names, |at| ServiceRef::new(at.application, &at.service));
-    let has_ended = |service: &ServiceView| {
-        let ended = service.ended.as_ref();
-        ended.is_some_and(|ended| ended.order >= accepted.order)
-    };
-    let service = wait_until(connection, names, action, has_ended).await?;
-    match service
-        .ended
-        .as_ref()
-        .and_then(|ended| ended.failure.clone())
-    {
-        Some(reason) => Err(CommandError::failed(action, reason)),
-        None => Ok(service),
-    }
-}
-
-pub(super) async fn wait_until(
-    connection: &Connection,
-    ServiceRef {
-        application,
-        service,
-    }: ServiceRef<'_>,
-    action: &str,
-    is_reached: impl Fn(&ServiceView) -> bool,
-) -> CommandResult<ServiceView> {
-    let mut is_spinning = false;
-    loop {
-        let mut services = connection
-            .get(&VIEW, application, action)
-            .await?
-            .services
-            .into_iter();
-        let service = services.find(|one| one.name == *service);
-        let service =
-            service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
-        if is_reached(&service) {
-            connection.progress.clear();
-            return Ok(service);
-        }
-        if !std::mem::replace(&mut is_spinning, true) {
-            let job = service.job.map(|job| format!(" (job {job})"));
-            connection
-                .progress
-                .spin(&format!("{action}{} …", job.unwrap_or_default()));
-        }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
-    }
 }

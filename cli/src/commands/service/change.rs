@@ -10,7 +10,7 @@ use common::api::services::{
 use common::id::{ApplicationName, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, database};
 
-use super::backup::make_temporary;
+use super::orders::make_temporary;
 use super::{ServiceTarget, find};
 use crate::commands::job::finish;
 use crate::connection::{Connection, new_application};

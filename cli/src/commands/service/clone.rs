@@ -4,9 +4,10 @@ use clap::Args;
 use common::api::backups::BackupReason;
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
-use super::backup::make_temporary;
 use super::choose;
-use super::restore::{BackupRef, Service, replace};
+use super::orders::Service;
+use super::orders::make_temporary;
+use super::restore::{BackupRef, replace};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;

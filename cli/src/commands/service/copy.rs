@@ -7,7 +7,7 @@ use common::id::ServiceName;
 use serde_json::json;
 use service_tools::ClientTask;
 
-use super::restore::{RestoreTarget, Service, run_restore};
+use super::orders::{RestoreTarget, Service, run_restore};
 use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};

@@ -5,7 +5,7 @@ use common::api::services::{MOVE, MoveRequest};
 use common::manifest::service::POSTGRES;
 use serde_json::json;
 
-use super::backup::{ServiceRef, complete};
+use super::orders::{ServiceRef, complete};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::CommandResult;

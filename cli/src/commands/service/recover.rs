@@ -12,7 +12,7 @@ use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
 use tokio::time::Instant;
 
-use super::backup::show_job;
+use super::orders::show_job;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, local};

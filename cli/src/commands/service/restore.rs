@@ -6,19 +6,20 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use common::api::applications::{ApplicationView, RESTART, ServiceView};
+use common::api::applications::ServiceView;
 use common::api::data_copies::DataCopy;
-use common::api::services::{BackupView, Origin, RESTORE, RestoreRequest, RestoredData};
+use common::api::services::{BackupView, Origin, RestoreRequest};
 use common::id::ServiceName;
-use common::manifest::service::FILESYSTEM;
 use serde_json::json;
 
-use super::backup::{ServiceRef, follow, show_job, wait_for_backup};
+use super::orders::{
+    RestoreTarget, Service, describe_restore, describe_time, restored, run_restore,
+};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
-use crate::terminal::output::{ago, local};
+use crate::terminal::output::ago;
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// Arguments of `pm service restore`.
@@ -59,9 +60,6 @@ pub(crate) struct RestoreArguments {
     pub(super) yes: bool,
 }
 
-/// A service with its application.
-pub(super) type Service = (ApplicationView, ServiceView);
-
 pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -> CommandResult {
     let action = format!("restore a service of `{}`", arguments.target.application);
     let RestoreArguments {
@@ -75,7 +73,7 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
         ..
     } = arguments;
     if let Some(set) = all {
-        return super::sets::restore(connection, arguments, *set).await;
+        return super::sets::restore(connection, &target.application, *set, arguments.yes).await;
     }
     if backup.is_none() && file.is_none() && to.is_none() && into.is_none() && swap.is_none() {
         let service = find(connection, target, &action).await?;
@@ -172,38 +170,6 @@ async fn recover_lost(
     connection.print(&result, |_| describe_restore(application, &after))
 }
 
-/// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
-fn restored(service: &ServiceView) -> Option<RestoredData> {
-    service.ended.as_ref()?.restored
-}
-
-fn describe_time(service: &ServiceView) -> String {
-    restored(service)
-        .map(|source| {
-            format!(
-                " The data is from {} ({}).",
-                local(source.at),
-                ago(source.at)
-            )
-        })
-        .unwrap_or_default()
-}
-
-/// The message about a restore whose source the cluster has chosen.
-pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceView) -> String {
-    let source = match restored(service).map(|source| source.backup) {
-        Some(Some(number)) => format!("backup {number}"),
-        Some(None) => "the archive".to_owned(),
-        None => "the last backup".to_owned(),
-    };
-    format!(
-        "Restored {source} into `{}` of `{}`.{}",
-        service.name,
-        application.name,
-        describe_time(service)
-    )
-}
-
 /// The service, and the backup that the arguments name.
 async fn choose_backup(
     connection: &Connection,
@@ -288,56 +254,6 @@ pub(super) async fn replace(
         });
         format!("{message} into `{name}` of `{}`.{}{}", application.name, describe_time(&after), undo.unwrap_or_default())
     })
-}
-
-/// The service whose data is replaced.
-#[derive(Clone, Copy)]
-pub(crate) struct RestoreTarget<'a> {
-    pub(crate) application: &'a ApplicationView,
-    pub(crate) service: &'a ServiceName,
-}
-
-/// Orders a restore, and returns the service when that is done.
-pub(crate) async fn run_restore(
-    connection: &Connection,
-    RestoreTarget {
-        application,
-        service,
-    }: RestoreTarget<'_>,
-    request: &RestoreRequest,
-    action: &str,
-) -> CommandResult<ServiceView> {
-    wait_for_backup(connection, ServiceRef::new(application.id, service), action).await?;
-    let names = (application.id, service.clone());
-    let accepted = connection.change(&RESTORE, names, request, action).await?;
-    let job = accepted.job;
-    show_job(connection, job, action).await?;
-    let after = follow(
-        connection,
-        ServiceRef::new(application.id, service),
-        accepted,
-        action,
-    )
-    .await?;
-    let has_new_files = after.is_used
-        && request.copy.is_none()
-        && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
-    if has_new_files && job.is_none() && restored(&after).is_none() {
-        restart(connection, application).await?;
-    }
-    Ok(after)
-}
-
-/// Restarts an application, because processes with an old file open would keep writing to that. From protocol version 4
-/// on, the cluster does this itself.
-async fn restart(connection: &Connection, application: &ApplicationView) -> CommandResult {
-    let action = format!("restart `{}` after the restore", application.name);
-    let started = connection
-        .change(&RESTART, application.id, &(), &action)
-        .await?;
-    crate::connection::follow::follow(connection, started.job, &action)
-        .await
-        .map(|_| ())
 }
 
 /// The number of the most recently replaced data.

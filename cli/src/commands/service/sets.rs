@@ -6,8 +6,8 @@ use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetAccep
 use common::id::ApplicationName;
 use futures_util::future::{join_all, try_join_all};
 
-use super::backup::{ServiceRef, describe_newest, follow, show_job, wait_for_backup};
-use super::restore::{RestoreArguments, describe_restore};
+use super::orders::describe_restore;
+use super::orders::{ServiceRef, describe_newest, follow, show_job, wait_for_backup};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::confirm;
@@ -66,15 +66,14 @@ pub(crate) async fn make_set(
 
 pub(super) async fn restore(
     connection: &Connection,
-    arguments: &RestoreArguments,
+    name: &ApplicationName,
     set: Option<u64>,
+    is_confirmed: bool,
 ) -> CommandResult {
-    let application = connection
-        .application(&arguments.target.application)
-        .await?;
+    let application = connection.application(name).await?;
     let name = &application.name;
     let action = format!("restore the services of `{name}`");
-    if !arguments.yes {
+    if !is_confirmed {
         let source = set.map_or_else(
             || "The last complete set".to_owned(),
             |set| format!("Set {set}"),

@@ -9,7 +9,7 @@ use common::api::standby::{SET, StandbyRequest};
 use heart::runtimes::server::LeasedPrimary;
 use serde_json::json;
 
-use super::backup::{ServiceRef, wait_until};
+use super::orders::{ServiceRef, wait_until};
 use super::{ServiceTarget, find};
 use crate::configuration;
 use crate::configuration::flags::ConfigurationArguments;

@@ -5,7 +5,7 @@ use common::api::applications::{ApplicationView, ServiceView};
 use common::api::standby::TAKE_OVER;
 use serde_json::json;
 
-use super::backup::{ServiceRef, complete};
+use super::orders::{ServiceRef, complete};
 use super::{ServiceTarget, choose};
 use crate::connection::Connection;
 use crate::error::CommandResult;

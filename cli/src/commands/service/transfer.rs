@@ -22,7 +22,7 @@ use pacemaker_client::Input;
 use service_tools::ClientTask;
 use tokio::sync::mpsc;
 
-use super::backup::make_temporary;
+use super::orders::make_temporary;
 use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};

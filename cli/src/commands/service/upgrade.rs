@@ -3,7 +3,7 @@
 use clap::Args;
 use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeView};
 
-use super::backup::{ServiceRef, follow};
+use super::orders::{ServiceRef, follow};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::CommandResult;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::api::backups::{BackupUploaded, UPLOAD};
 use futures_util::TryStreamExt as _;
 
-use super::restore::Service;
+use super::orders::Service;
 use super::transfer::stream_of;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};

@@ -16,13 +16,12 @@ use common::secret::Secret;
 use super::super::draft::check_names;
 use super::super::draft::{Draft, Program};
 use super::super::{Existing, Source, Unknown};
-use super::databases::Replacements;
 use super::document::Document;
 use super::mounts::{inline_template, warn_nested};
 use super::scope::{ENV_FILE, FILE_LIST, Scope};
 use super::service::Service;
-use super::sites::Site;
 use super::templates::Template;
+use super::translation::{Replacements, Translation};
 use super::{FILES, environment, secrets, templates};
 
 /// The most services: as many as a manifest has types.
@@ -39,22 +38,6 @@ pub struct ComposeOptions<'a> {
     pub existing: Option<&'a Existing>,
     /// True if the cluster fills images and lists of arguments from the settings. Otherwise, `.env` fills them here.
     pub follows_settings: bool,
-}
-
-/// A compose file, and what has been decided about it.
-pub(super) struct Translation<'a> {
-    pub(super) source: &'a Source<'a>,
-    pub(super) document: Document,
-    pub(super) scope: Scope,
-    pub(super) template: Template,
-    /// True if all types share the application's variables, because an earlier `pm` deployed it, or the cluster is old.
-    pub(super) is_shared: bool,
-    /// The services that do not become types.
-    left_out: Vec<String>,
-    pub(super) replaced: Replacements,
-    pub(super) sites: Vec<Site>,
-    /// The warnings about variables that were written to the manifest as empty.
-    unset: RefCell<Vec<String>>,
 }
 
 /// The draft for the compose file of a project.

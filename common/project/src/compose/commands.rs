@@ -8,9 +8,9 @@ use serde_json::{Map, Value};
 
 use super::super::Unknown;
 use super::super::draft::{Draft, Keys};
-use super::application::Translation;
 use super::scope::escape;
 use super::service::Service;
+use super::translation::Translation;
 
 /// The characters around a reference while a command is split. Unicode leaves them to private use.
 const OPENING: char = '\u{e000}';

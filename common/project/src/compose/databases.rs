@@ -10,8 +10,8 @@ use common::manifest::tree::Node;
 
 use super::super::Unknown;
 use super::super::draft::Draft;
-use super::application::Translation;
 use super::service::Service;
+use super::translation::{Replacements, Translation};
 use crate::draft::database::Database;
 
 /// An official image that a managed server can replace.
@@ -71,9 +71,6 @@ const PLAIN_KEYS: &str = "container_name environment expose healthcheck image la
 
 /// The keys of a service's credentials, in the order of [`Product::endings`].
 const CREDENTIALS: [&str; 3] = ["username", "password", "database"];
-
-/// New templates, by service and variable.
-pub(super) type Replacements = BTreeMap<(String, String), String>;
 
 /// A server, with the templates of its user, password and database.
 struct Server<'a> {

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::super::Unknown;
 use super::super::draft::{Draft, Keys, Process};
-use super::application::Translation;
 use super::scope::{ENV_FILE, Scope, escape, read_file};
 use super::service::Service;
+use super::translation::Translation;
 
 /// The settings that a compose file needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::super::Unknown;
 use super::super::draft::{Draft, Keys};
-use super::application::Translation;
 use super::scope::{escape, required};
 use super::service::{Layer, Service};
+use super::translation::Translation;
 
 /// Files of the machine that only set the time zone.
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];

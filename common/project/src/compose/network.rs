@@ -5,12 +5,11 @@ use serde_json::json;
 
 use super::super::Unknown;
 use super::super::draft::{Draft, Keys, Process};
-use super::application::Translation;
-use super::service::Service;
-use super::sites::Site;
+use super::service::Site;
+use super::service::{COMPLETED, Service};
+use super::translation::Translation;
 
-/// The conditions of `depends_on` that wait for more than a start.
-pub(super) const COMPLETED: &str = "service_completed_successfully";
+/// The condition of `depends_on` that waits for a health check.
 const HEALTHY: &str = "service_healthy";
 
 /// The time for which a worker runs before those that depend on it start. Docker does not wait, but a crash must show.

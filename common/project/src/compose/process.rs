@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 
 use super::super::draft::{Draft, Keys, Process, Program};
 use super::super::{Unknown, docker};
-use super::application::Translation;
 use super::commands::seconds;
 use super::mounts::Mounts;
 use super::service::{Service, relative};
+use super::translation::Translation;
 
 /// Keys that cannot work here, and what they would need.
 const UNSUPPORTED: [(&str, &str); 7] = [

@@ -8,6 +8,19 @@ use common::manifest::tree::{Entry, Node};
 use super::super::draft::label;
 use super::scope::Scope;
 
+/// The condition of `depends_on` that waits for the end of a service.
+pub(super) const COMPLETED: &str = "service_completed_successfully";
+
+/// A service that gets requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Site {
+    pub(super) service: String,
+    /// None to ask its image.
+    pub(super) port: Option<u16>,
+    /// The service whose hostname it shares, and its path there.
+    pub(super) parent: Option<(String, String)>,
+}
+
 /// A mapping in a file.
 #[derive(Clone, Debug)]
 pub(super) struct Layer {

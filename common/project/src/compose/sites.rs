@@ -5,9 +5,8 @@ use common::application::image::is_http_port;
 
 use super::super::Unknown;
 use super::super::draft::Draft;
-use super::application::Translation;
-use super::network::COMPLETED;
-use super::service::{Port, Service};
+use super::service::{COMPLETED, Port, Service, Site};
+use super::translation::Translation;
 use crate::draft::database::Database;
 
 /// The choice that makes no service public.
@@ -16,16 +15,6 @@ const NONE: &str = "none";
 /// Images that are in a file for its developers, and show data or mail to whoever reaches them.
 const TOOLS: &str = "adminer mailcatcher maildev mailhog mailpit mongo mongo-express pgadmin4 pgweb phpmyadmin redis-commander \
     redisinsight";
-
-/// A service that gets requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Site {
-    pub(super) service: String,
-    /// None to ask its image.
-    pub(super) port: Option<u16>,
-    /// The service whose hostname it shares, and its path there.
-    pub(super) parent: Option<(String, String)>,
-}
 
 impl Translation<'_> {
     /// The services that get requests. If that is unclear, there are none, and the draft has the choices.

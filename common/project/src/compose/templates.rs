@@ -9,7 +9,7 @@ use super::super::draft::label;
 use super::super::{Source, Unknown};
 use super::scope::Scope;
 use super::service::Service;
-use super::sites::Site;
+use super::service::Site;
 
 /// The parts of a catalog's template that are not variables.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::ACTION;
-use crate::commands::service::backup::ServiceRef;
-use crate::commands::service::restore::RestoreTarget;
+use crate::commands::service::orders::RestoreTarget;
+use crate::commands::service::orders::ServiceRef;
 use crate::commands::service::{describe_restore, follow_order, order_restore};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};

@@ -1,0 +1,261 @@
+//! Orders backups and restores, follows them, and describes their results.
+
+use std::time::Duration;
+
+use common::api::applications::{ApplicationView, RESTART, ServiceView, VIEW};
+use common::api::backups::{BackupReason, TEMPORARY, TemporaryRequest};
+use common::api::services::{OrderAccepted, OrderView, RESTORE, RestoreRequest, RestoredData};
+use common::id::{ApplicationId, JobId, ServiceName};
+use common::manifest::service::FILESYSTEM;
+use common::size::ByteSize;
+use host::printable;
+use tokio::time::Instant;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::output::{ago, local};
+
+/// The time between two requests for the state of a task.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// A service with its application.
+pub(super) type Service = (ApplicationView, ServiceView);
+
+/// Makes a backup that is kept for a week, and returns its number.
+pub(super) async fn make_temporary(
+    connection: &Connection,
+    application: ApplicationId,
+    service: &ServiceName,
+    occasion: BackupReason,
+) -> CommandResult<u64> {
+    let action = format!("back up `{service}`");
+    wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
+    let names = (application, service.clone());
+    let request = TemporaryRequest { occasion };
+    let accepted = connection
+        .change(&TEMPORARY, names, &request, &action)
+        .await?;
+    let backups = follow(
+        connection,
+        ServiceRef::new(application, service),
+        accepted,
+        &action,
+    )
+    .await?
+    .backups;
+    let created = backups
+        .iter()
+        .filter(|backup| backup.occasion == Some(occasion));
+    let number = created.map(|backup| backup.number).max();
+    number.ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
+}
+
+/// A service of an application.
+#[derive(Clone, Copy)]
+pub(crate) struct ServiceRef<'a> {
+    pub(crate) application: ApplicationId,
+    pub(crate) service: &'a ServiceName,
+}
+
+impl<'a> ServiceRef<'a> {
+    pub(crate) fn new(application: ApplicationId, service: &'a ServiceName) -> Self {
+        Self {
+            application,
+            service,
+        }
+    }
+}
+
+/// Waits for a backup that is being made, such as the nightly one, because a service does one thing at a time.
+pub(super) async fn wait_for_backup(
+    connection: &Connection,
+    names: ServiceRef<'_>,
+    action: &str,
+) -> CommandResult {
+    let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
+    wait_until(connection, names, action, is_idle)
+        .await
+        .map(|_| ())
+}
+
+/// Shows the progress of a restore or a move until its job has ended. The caller reports a failure of the work.
+pub(super) async fn show_job(
+    connection: &Connection,
+    job: Option<JobId>,
+    action: &str,
+) -> CommandResult {
+    let Some(job) = job else { return Ok(()) };
+    connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
+    match crate::connection::follow::follow(connection, job, action).await {
+        Err(error) if error.code != code::JOB_FAILED => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Shows the job of an order, and waits until that is done.
+pub(super) async fn complete(
+    connection: &Connection,
+    names: ServiceRef<'_>,
+    accepted: OrderAccepted,
+    action: &str,
+) -> CommandResult<ServiceView> {
+    show_job(connection, accepted.job, action).await?;
+    follow(connection, names, accepted, action).await
+}
+
+/// Waits until a task is done. It continues even if this command is interrupted.
+pub(crate) async fn follow(
+    connection: &Connection,
+    names: ServiceRef<'_>,
+    accepted: OrderAccepted,
+    action: &str,
+) -> CommandResult<ServiceView> {
+    let at = accepted.at.as_ref();
+    let names = at.map_or(names, |at| ServiceRef::new(at.application, &at.service));
+    let has_ended = |service: &ServiceView| {
+        let ended = service.ended.as_ref();
+        ended.is_some_and(|ended| ended.order >= accepted.order)
+    };
+    let service = wait_until(connection, names, action, has_ended).await?;
+    match service
+        .ended
+        .as_ref()
+        .and_then(|ended| ended.failure.clone())
+    {
+        Some(reason) => Err(CommandError::failed(action, reason)),
+        None => Ok(service),
+    }
+}
+
+pub(super) async fn wait_until(
+    connection: &Connection,
+    ServiceRef {
+        application,
+        service,
+    }: ServiceRef<'_>,
+    action: &str,
+    is_reached: impl Fn(&ServiceView) -> bool,
+) -> CommandResult<ServiceView> {
+    let mut is_spinning = false;
+    loop {
+        let mut services = connection
+            .get(&VIEW, application, action)
+            .await?
+            .services
+            .into_iter();
+        let service = services.find(|one| one.name == *service);
+        let service =
+            service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
+        if is_reached(&service) {
+            connection.progress.clear();
+            return Ok(service);
+        }
+        if !std::mem::replace(&mut is_spinning, true) {
+            let job = service.job.map(|job| format!(" (job {job})"));
+            connection
+                .progress
+                .spin(&format!("{action}{} …", job.unwrap_or_default()));
+        }
+        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+    }
+}
+
+/// The service whose data is replaced.
+#[derive(Clone, Copy)]
+pub(crate) struct RestoreTarget<'a> {
+    pub(crate) application: &'a ApplicationView,
+    pub(crate) service: &'a ServiceName,
+}
+
+/// Orders a restore, and returns the service when that is done.
+pub(crate) async fn run_restore(
+    connection: &Connection,
+    RestoreTarget {
+        application,
+        service,
+    }: RestoreTarget<'_>,
+    request: &RestoreRequest,
+    action: &str,
+) -> CommandResult<ServiceView> {
+    wait_for_backup(connection, ServiceRef::new(application.id, service), action).await?;
+    let names = (application.id, service.clone());
+    let accepted = connection.change(&RESTORE, names, request, action).await?;
+    let job = accepted.job;
+    show_job(connection, job, action).await?;
+    let after = follow(
+        connection,
+        ServiceRef::new(application.id, service),
+        accepted,
+        action,
+    )
+    .await?;
+    let has_new_files = after.is_used
+        && request.copy.is_none()
+        && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
+    if has_new_files && job.is_none() && restored(&after).is_none() {
+        restart(connection, application).await?;
+    }
+    Ok(after)
+}
+
+/// Restarts an application, because processes with an old file open would keep writing to that. From protocol version 4
+/// on, the cluster does this itself.
+async fn restart(connection: &Connection, application: &ApplicationView) -> CommandResult {
+    let action = format!("restart `{}` after the restore", application.name);
+    let started = connection
+        .change(&RESTART, application.id, &(), &action)
+        .await?;
+    crate::connection::follow::follow(connection, started.job, &action)
+        .await
+        .map(|_| ())
+}
+
+/// The message about a backup that was just made.
+pub(super) fn describe_newest(service: &ServiceView) -> String {
+    let Some(backup) = service.backups.iter().max_by_key(|backup| backup.number) else {
+        return "Made the backup, which newer ones have already replaced.".to_owned();
+    };
+    let consistency = backup
+        .consistency
+        .as_ref()
+        .map(|one| format!(" {}", printable(&one.describe())));
+    format!(
+        "Made backup {} of `{}` ({}).{}",
+        backup.number,
+        service.name,
+        ByteSize(backup.size),
+        consistency.unwrap_or_default()
+    )
+}
+
+/// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
+pub(super) fn restored(service: &ServiceView) -> Option<RestoredData> {
+    service.ended.as_ref()?.restored
+}
+
+pub(super) fn describe_time(service: &ServiceView) -> String {
+    restored(service)
+        .map(|source| {
+            format!(
+                " The data is from {} ({}).",
+                local(source.at),
+                ago(source.at)
+            )
+        })
+        .unwrap_or_default()
+}
+
+/// The message about a restore whose source the cluster has chosen.
+pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceView) -> String {
+    let source = match restored(service).map(|source| source.backup) {
+        Some(Some(number)) => format!("backup {number}"),
+        Some(None) => "the archive".to_owned(),
+        None => "the last backup".to_owned(),
+    };
+    format!(
+        "Restored {source} into `{}` of `{}`.{}",
+        service.name,
+        application.name,
+        describe_time(service)
+    )
+}
