@@ -15,7 +15,7 @@ use agent::random_text;
 use common::api::{ApplicationView, Endpoint, Form, Json, Names, NoQuery};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::plan::PlanItem;
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use pacemaker_client::{Client, ResponseForm};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

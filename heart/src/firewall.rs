@@ -18,7 +18,7 @@ use common::assignment::Assignment;
 use common::id::InstanceId;
 use common::network::Network;
 use nix::unistd::geteuid;
-use pacemaker_client::dialer::tunnel_directory;
+use node::dialer::tunnel_directory;
 use parking_lot::Mutex;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
 use tokio::net::UdpSocket;

@@ -24,8 +24,8 @@ use common::api::{PROBLEM_CONTENT_TYPE, Problem};
 use common::frames::{FrameKind, Frames};
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
-use pacemaker_client::Gate;
-use pacemaker_client::tls::PeerIdentity;
+use node::Gate;
+use node::tls::PeerIdentity;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::instances::execute::Executor;

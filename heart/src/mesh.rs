@@ -1,6 +1,6 @@
 //! The agent's part in the tunnel, on nodes of any role: follows the mesh, installs its rules, and reports.
 //!
-//! `process` starts the tunnel, `process::shim::tunnel` is its code, and `pacemaker_client::dialer` its client.
+//! `process` starts the tunnel, `process::shim::tunnel` is its code, and `node::dialer` its client.
 
 mod process;
 
@@ -18,8 +18,8 @@ use common::api::network::{MESH, REPORT_TUNNEL};
 use common::id::{Generation, NodeId};
 use common::mesh::{Mesh, TunnelPorts, TunnelStatus};
 use host::{Backoff, TCP_ESTABLISHED, TCP_TABLES, blocking, tcp_sockets};
+use node::dialer::{Dialer, MESH_FILE, tunnel_directory};
 use pacemaker_client::Client;
-use pacemaker_client::dialer::{Dialer, MESH_FILE, tunnel_directory};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;

@@ -12,7 +12,7 @@ use common::id::is_other_cluster;
 use common::metrics::Names;
 use common::statistics::Counters;
 use common::time::Span;
-use pacemaker_client::DiskKey;
+use node::DiskKey;
 use rustix::fs::FlockOperation;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

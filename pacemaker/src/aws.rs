@@ -58,7 +58,7 @@ impl AwsRequest<'_> {
             |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
         // Not all other requests are safe to repeat: IAM would create a second access key.
         let sent = if self.service == "route53" {
-            pacemaker_client::retry::send(request).await
+            node::retry::send(request).await
         } else {
             request().send().await
         };

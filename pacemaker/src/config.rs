@@ -8,7 +8,7 @@ use common::digest::Digest;
 use common::id::HostPattern;
 use common::node::NodeDescription;
 use common::public_url::RouterPorts;
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use pacemaker_console::Manual;
 use pacemaker_core::cluster::CLUSTER_HOSTNAME_MAX_BYTES;
 use pacemaker_core::command::JoinTokenRecord;

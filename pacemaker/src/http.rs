@@ -90,7 +90,7 @@ use common::api::comparison::dry_run_path;
 use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;

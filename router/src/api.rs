@@ -17,8 +17,8 @@ use common::api::logs::{NodeLogSearch, ROUTER_SEARCH};
 use common::api::{PROBLEM_CONTENT_TYPE, Problem, instances};
 use common::id::{Generation, InstanceId};
 use futures_util::future::join_all;
-use pacemaker_client::Gate;
-use pacemaker_client::tls::PeerIdentity;
+use node::Gate;
+use node::tls::PeerIdentity;
 use serde::Serialize;
 
 use crate::statistics::access_log;

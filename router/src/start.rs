@@ -11,7 +11,7 @@ use common::metrics::Names;
 use common::public_url::RouterPorts;
 use common::statistics::Counters;
 use http::HeaderValue;
-use pacemaker_client::dialer::Dialer;
+use node::dialer::Dialer;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

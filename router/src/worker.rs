@@ -13,7 +13,7 @@ use arc_swap::{ArcSwap, Cache};
 use common::id::Generation;
 use common::network::Network;
 use http::HeaderValue;
-use pacemaker_client::dialer::Dialer;
+use node::dialer::Dialer;
 use rustls::ServerConfig;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use common::id::NodeId;
 use common::join_token::JoinTokenError;
 use common::node::Role;
+use node::tls::TlsError;
 use pacemaker::AuthorityError;
 use pacemaker_client::JoinError;
-use pacemaker_client::tls::TlsError;
 
 use crate::settings::role_name;
 

@@ -7,7 +7,7 @@ use common::api::ProblemCode;
 use common::join_token::JoinToken;
 use common::node::{NodeDescription, Role};
 use host::error_chain;
-use pacemaker_client::tls::{NodeIdentity, TlsError};
+use node::tls::{NodeIdentity, TlsError};
 use pacemaker_client::{JoinError, join};
 use tokio::time::Instant;
 

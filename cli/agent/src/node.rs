@@ -9,9 +9,10 @@ use std::time::Duration;
 use common::node::Role;
 use common::public_url::RouterPorts;
 use host::error_chain;
+use node::Gate;
+use node::tls::{NodeIdentity, Tls};
 use pacemaker::Authority;
-use pacemaker_client::tls::{NodeIdentity, Tls};
-use pacemaker_client::{Client, Gate};
+use pacemaker_client::Client;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -19,8 +19,8 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
 use common::id::NodeId;
+use node::tls::NodeIdentity;
 use pacemaker::{ClusterSettings, JoinTokenRecord};
-use pacemaker_client::tls::NodeIdentity;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::LockedDirectory;

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use common::node::Role;
 use common::secret::Secret;
+use node::tls::Subject;
 use pacemaker::ClusterBackup;
-use pacemaker_client::tls::Subject;
 
 use crate::clock::now;
 use crate::error::{Error, Reason};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pacemaker_client::tls::NodeIdentity;
+use node::tls::NodeIdentity;
 
 use crate::error::{Error, Reason};
 use crate::node::{NodeOptions, RunningNode};

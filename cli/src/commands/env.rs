@@ -19,7 +19,7 @@ use common::id::{ApplicationName, InstanceTypeName};
 use common::secret::Secret;
 use common::settings::VariableName;
 use host::printable;
-use pacemaker_client::dotenv;
+use node::dotenv;
 
 use super::job::finish;
 use crate::connection::queue::when_idle;

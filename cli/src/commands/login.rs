@@ -13,8 +13,8 @@ use common::api::ProblemCode;
 use common::api::sessions::LOG_OUT;
 use common::digest::Digest;
 use common::user::UserName;
-use pacemaker_client::fetch_authority;
-use pacemaker_client::tls::TlsError;
+use node::tls::TlsError;
+use node::tls::fetch_authority;
 
 pub(crate) use self::secrets::Secrets;
 use crate::connection::Connection;

@@ -1,8 +1,8 @@
 //! Converts errors of a node into messages with advice.
 
 use agent::{Error, Reason};
+use node::tls::TlsError;
 use pacemaker_client::JoinError;
-use pacemaker_client::tls::TlsError;
 
 use super::{CommandError, cause_of, code};
 

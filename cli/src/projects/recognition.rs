@@ -129,7 +129,7 @@ pub(crate) fn recognise(
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let found = pacemaker_client::dotenv::parse(text).map_err(|error| error.to_string())?;
+    let found = node::dotenv::parse(text).map_err(|error| error.to_string())?;
     Ok(found
         .variables
         .into_iter()

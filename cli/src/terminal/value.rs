@@ -33,7 +33,7 @@ pub(crate) fn address(text: &str) -> Result<IpAddr, String> {
 
 /// A hostname or wildcard as it is typed or copied: with a scheme, capitals, a final dot, or letters beyond ASCII.
 pub(crate) fn hostname(text: &str) -> Result<HostPattern, String> {
-    pacemaker_client::hostname::read(text)
+    node::hostname::read(text)
         .ok_or_else(|| format!("`{text}` is not a hostname, such as example.com or *.example.com"))
 }
 

@@ -13,7 +13,8 @@ use std::time::Duration;
 use common::assignment::Assignment;
 use common::id::{Generation, NodeId, is_other_cluster};
 use host::{Backoff, error_chain};
-use pacemaker_client::{DiskKey, Removal};
+use node::DiskKey;
+use pacemaker_client::Removal;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use common::assignment::Assignment;
 use host::{Backoff, create_private, remove_if_present, sync_directory, write_private};
-use pacemaker_client::DiskKey;
+use node::DiskKey;
 use tokio::time::Instant;
 
 /// How long after the first write to flush an assignment, together with any that arrived meanwhile.

@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io};
 
-use pacemaker_client::dialer::tunnel_directory;
+use node::dialer::tunnel_directory;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, Interval};
 

@@ -20,7 +20,7 @@ use common::application::image::{Capability, ImageConfig, ImageSpec};
 use common::instance::{Failure, FailureCode};
 use common::peers::AssignedNetwork;
 use host::set_owner;
-use pacemaker_client::registry::{CONFIG_MAX_BYTES, LAYERS_MAX};
+use node::registry::{CONFIG_MAX_BYTES, LAYERS_MAX};
 use package::{ImageTree, Limits, Owners};
 use rustix::fs::OFlags;
 use rustix::io::Errno;

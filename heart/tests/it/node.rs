@@ -103,7 +103,7 @@ impl Node {
         let names = ["assignment.new.json", "assignment.json"];
         let mut texts = names.into_iter().map(|name| self.data().join(name));
         texts.find_map(|path| {
-            let key = pacemaker_client::DiskKey::load(&self.data().join("secrets.key")).unwrap();
+            let key = node::DiskKey::load(&self.data().join("secrets.key")).unwrap();
             String::from_utf8(key.open(fs::read(path).ok()?).ok()?).ok()
         })
     }

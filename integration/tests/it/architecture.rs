@@ -23,14 +23,19 @@ const EDGES: &[(&str, &[&str])] = &[
     ("package", &["common", "host"]),
     ("project", &["common"]),
     ("pacemaker-core", &["common"]),
-    ("pacemaker-client", &["common", "host"]),
-    ("pacemaker-console", &["common", "host", "pacemaker-client"]),
+    ("node", &["common", "host"]),
+    ("pacemaker-client", &["common", "host", "node"]),
+    (
+        "pacemaker-console",
+        &["common", "host", "node", "pacemaker-client"],
+    ),
     (
         "pacemaker",
         &[
             "common",
             "host",
             "logs",
+            "node",
             "pacemaker-client",
             "pacemaker-console",
             "pacemaker-core",
@@ -43,13 +48,17 @@ const EDGES: &[(&str, &[&str])] = &[
             "host",
             "logs",
             "package",
+            "node",
             "pacemaker-client",
             "static-site",
         ],
     ),
     ("service-tools", &["common", "host"]),
     ("static-site", &["common", "host"]),
-    ("router", &["common", "host", "logs", "pacemaker-client"]),
+    (
+        "router",
+        &["common", "host", "logs", "node", "pacemaker-client"],
+    ),
     (
         "agent",
         &[
@@ -57,6 +66,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "heart",
             "host",
             "pacemaker",
+            "node",
             "pacemaker-client",
             "router",
         ],
@@ -70,6 +80,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "host",
             "package",
             "pacemaker",
+            "node",
             "pacemaker-client",
             "project",
             "service-tools",
@@ -83,6 +94,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "heart",
             "host",
             "pacemaker",
+            "node",
             "pacemaker-client",
             "router",
             "testing",
@@ -135,6 +147,36 @@ const COMPOSING: [&str; 4] = ["api.rs", "lib.rs", "role.rs", "start.rs"];
 
 /// Folders of the router that have code of their own, but whose modules still count one by one.
 const ROUTER_FOLDERS: [&str; 5] = ["connections", "http", "statistics", "table", "upstream"];
+
+/// Folders in which some modules still import each other. Take a folder out when it has no cycle, and add none.
+const FOLDERS_WITH_CYCLES: &[&str] = &[
+    "cli/service-tools/src/directory",
+    "cli/service-tools/src/dump",
+    "cli/src/commands/deploy",
+    "cli/src/commands/repository",
+    "common/node/src/tls",
+    "common/project/src/needs",
+    "common/src/api",
+    "common/src/application",
+    "common/src/manifest",
+    "heart/src/builds/build",
+    "heart/src/instances/execute",
+    "heart/src/output/log_drains",
+    "heart/src/process/shim",
+    "heart/src/runtimes/server",
+    "pacemaker/console/src/pages",
+    "pacemaker/console/src/pages/administration",
+    "pacemaker/console/src/pages/new_application",
+    "pacemaker/core/src/applications",
+    "pacemaker/core/src/crons",
+    "pacemaker/core/src/instances",
+    "pacemaker/core/src/jobs",
+    "pacemaker/src/http",
+    "pacemaker/src/raft",
+    "pacemaker/src/raft/simulation",
+    "pacemaker/src/services",
+    "pacemaker/src/ssh",
+];
 
 fn root() -> PathBuf {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -203,6 +245,14 @@ impl Source {
                         .match_indices(&path)
                         .any(|(start, _)| !line.get(..start).unwrap().ends_with(is_part))
             })
+    }
+
+    /// Its text without comments and tests.
+    fn code(&self) -> String {
+        let code = self.text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        code.split_inclusive('\n')
+            .filter(|line| !line.trim_start().starts_with("//"))
+            .collect()
     }
 
     fn file_name(&self) -> &str {
@@ -335,15 +385,7 @@ fn imports(
         }
         let here: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
         let own = module(here.iter().copied(), folders);
-        let code = source
-            .text
-            .split("#[cfg(test)]\nmod tests {")
-            .next()
-            .unwrap();
-        let lines = code.split_inclusive('\n');
-        let code: String = lines
-            .filter(|line| !line.trim_start().starts_with("//"))
-            .collect();
+        let code = source.code();
         let imported = paths(&code, &here)
             .into_iter()
             .map(|path| module(path.into_iter(), folders));
@@ -353,6 +395,56 @@ fn imports(
             .extend(imported.filter(|name| *name != own && name != here[0]));
     }
     imports
+}
+
+/// Drops the modules that import none of the others, or are imported by none, until only cycles are left.
+fn keep_cycles(graph: &mut BTreeMap<String, BTreeSet<String>>) {
+    let mut before = 0;
+    while before != graph.len() {
+        before = graph.len();
+        let modules: BTreeSet<String> = graph.keys().cloned().collect();
+        let imported: BTreeSet<String> = graph.values().flatten().cloned().collect();
+        graph.retain(|module, imports| {
+            imports.retain(|import| modules.contains(import));
+            imported.contains(module) && !imports.is_empty()
+        });
+    }
+}
+
+/// For each folder below `directory`, the imports between its modules.
+fn imports_inside_folders(
+    sources: &[Source],
+    directory: &str,
+) -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
+    let mut folders = BTreeMap::<String, BTreeMap<String, BTreeSet<String>>>::new();
+    for source in sources
+        .iter()
+        .filter(|source| !source.path.ends_with("tests.rs"))
+    {
+        let Some(path) = source.path.strip_prefix(directory) else {
+            continue;
+        };
+        let (here, code): (Vec<&str>, _) = (
+            path.trim_end_matches(".rs").split('/').collect(),
+            source.code(),
+        );
+        for target in paths(&code, &here) {
+            let depth = here
+                .iter()
+                .zip(&target)
+                .position(|(own, other)| own != other);
+            if let Some(depth @ 1..) = depth {
+                let folder = folders
+                    .entry(format!("{directory}{}", here[..depth].join("/")))
+                    .or_default();
+                folder
+                    .entry(here[depth].to_owned())
+                    .or_default()
+                    .insert(target[depth].to_owned());
+            }
+        }
+    }
+    folders
 }
 
 const NONE: [&str; 0] = [];
@@ -455,19 +547,31 @@ fn modules_have_no_import_cycles() {
             !remaining.is_empty() || name == "workspace-features",
             "{name} has no modules"
         );
-        let mut before = 0;
-        while before != remaining.len() {
-            before = remaining.len();
-            let modules: BTreeSet<String> = remaining.keys().cloned().collect();
-            let imported: BTreeSet<String> = remaining.values().flatten().cloned().collect();
-            // What imports none of the others, or is imported by none, is in no circle.
-            remaining.retain(|module, imports| {
-                imports.retain(|import| modules.contains(import));
-                imported.contains(module) && !imports.is_empty()
-            });
-        }
+        keep_cycles(&mut remaining);
         assert!(remaining.is_empty(), "a circle in {name}: {remaining:#?}");
     }
+}
+
+/// A6
+#[test]
+fn modules_inside_folders_have_no_import_cycles() {
+    let (sources, mut found) = (sources(), BTreeMap::new());
+
+    for package in packages() {
+        let directory = package.manifest_path.with_file_name("src");
+        let directory = format!("{}/", directory.strip_prefix(root()).unwrap().display());
+        found.extend(imports_inside_folders(&sources, &directory));
+    }
+    found.retain(|_, graph| {
+        keep_cycles(graph);
+        !graph.is_empty()
+    });
+
+    assert_eq!(
+        Vec::from_iter(found.keys()),
+        FOLDERS_WITH_CYCLES,
+        "{found:#?}"
+    );
 }
 
 #[test]

@@ -133,7 +133,7 @@ async fn acme_client_follows_redirects_and_renewal_and_retry_hints() -> Result<(
             .find(|one| one.name == LIMITED && one.why.contains("too many"))?
             .again
     });
-    let delay = again.await?.since(pacemaker_client::tls::wall_clock());
+    let delay = again.await?.since(node::tls::wall_clock());
     assert!((500_000..=600_000).contains(&delay.0), "{delay:?}");
     cluster.mark_passed();
     Ok(())

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use common::api::{ClockAnswer, ClockRequest, nodes};
 use common::time::Timestamp;
+use node::tls::wall_clock;
 
-use crate::tls::wall_clock;
 use crate::transport::read_json;
 use crate::{Client, Error};
 

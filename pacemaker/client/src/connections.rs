@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::id::NodeId;
+use node::dialer::Dialer;
+use node::tls::{ExpectedPeer, Tls};
 use parking_lot::Mutex;
 
-use crate::dialer::Dialer;
 use crate::error::Error;
-use crate::tls::{ExpectedPeer, Tls};
 use crate::transport::{node_pool, plain_pool};
 
 /// The number of nodes to keep connections for. Beyond it, all are dropped and opened again as needed. A pacemaker

@@ -1,7 +1,7 @@
 //! Typed HTTP client of a Paasmaker cluster.
 //!
 //! A [`Client`] has one or more pacemakers. It prefers the one that answered last, and tries the others if that one is
-//! unreachable or busy. It authenticates with a bearer token or a node's certificate ([`tls`]), and never prints
+//! unreachable or busy. It authenticates with a bearer token or a node's certificate ([`node::tls`]), and never prints
 //! either. An answer without a success status becomes an [`Error`] with the problem document. Hearts and routers use
 //! it for watches, reports and packages, pacemakers for talking to each other, and the command line for everything.
 //! [`join()`] adds a machine to a cluster.
@@ -10,50 +10,36 @@
 //! may take effect twice.
 
 mod applications;
-mod cached_file;
 mod clocks;
 mod connections;
 mod crons;
-pub mod dialer;
-mod disk_key;
-pub mod dotenv;
 mod endpoints;
 mod error;
-mod gate;
-pub mod hostname;
 mod join;
 mod logs;
 mod nodes;
-pub mod openid;
 mod packages;
 mod parts;
-pub mod registry;
 mod relay;
 mod removal;
-pub mod retry;
-pub mod rule_key;
-pub mod supervisor;
-pub mod tls;
 mod transport;
 mod users;
 mod waker;
 
-pub use crate::cached_file::CachedFile;
+use node::dialer::Dialer;
+use node::tls::Tls;
+
 pub use crate::clocks::Comparison;
 pub use crate::connections::Connections;
-pub use crate::disk_key::DiskKey;
 pub use crate::endpoints::{Input, ResponseForm};
 pub use crate::error::Error;
-pub use crate::gate::Gate;
-pub use crate::join::{JoinError, fetch_authority, join};
+pub use crate::join::{JoinError, join};
 pub use crate::logs::{LogChunk, LogEntries, LogPosition, log_entries};
 pub use crate::nodes::Acknowledgement;
 pub use crate::packages::Stored;
 pub use crate::parts::parts_of;
 pub use crate::relay::Relay;
 pub use crate::removal::Removal;
-use crate::tls::Tls;
-
 pub use crate::transport::ROUTER_ANSWERED;
 use crate::transport::Transport;
 pub use crate::waker::Waker;
@@ -116,7 +102,7 @@ impl Client {
     ///
     /// # Errors
     /// If the HTTP client cannot be built.
-    pub fn waker(&self, dialer: dialer::Dialer) -> Result<Waker, Error> {
+    pub fn waker(&self, dialer: Dialer) -> Result<Waker, Error> {
         self.transport.waker(dialer)
     }
 

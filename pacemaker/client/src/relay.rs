@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use common::api::{NoQuery, VISITOR, cluster, nodes};
 use common::secret::Secret;
+use node::tls::Tls;
 use parking_lot::Mutex;
 use reqwest::header::{CONNECTION, HOST, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use tokio::time::Instant;
 
 use crate::Client;
 use crate::error::Error;
-use crate::tls::Tls;
 use crate::transport::{anonymous_pool, configuration, plain_pool};
 
 /// How long a pacemaker may take to say that it is ready.

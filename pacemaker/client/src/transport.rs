@@ -12,6 +12,7 @@ use std::time::Duration;
 use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
 use host::Backoff;
+use node::tls::Tls;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde::Serialize;
@@ -19,7 +20,6 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::error::Error;
-use crate::tls::Tls;
 use crate::transport::http::Http;
 
 pub(crate) use crate::transport::http::{anonymous_pool, node_pool, plain_pool};
@@ -113,7 +113,7 @@ impl Transport {
         })
     }
 
-    pub(crate) fn waker(&self, dialer: crate::dialer::Dialer) -> Result<crate::Waker, Error> {
+    pub(crate) fn waker(&self, dialer: node::dialer::Dialer) -> Result<crate::Waker, Error> {
         Ok(crate::Waker {
             connections: crate::Connections::new(self.http.tls())?.with_dialer(dialer),
             authorization: self.authorization.clone(),

@@ -13,7 +13,7 @@ use std::{fs, io};
 
 use common::digest::Digest;
 use common::time::{Span, Timestamp};
-use pacemaker_client::tls::{self, BACKDATED, NodeIdentity, NodeKey, Subject, TlsError};
+use node::tls::{self, BACKDATED, NodeIdentity, NodeKey, Subject, TlsError};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,

@@ -7,13 +7,13 @@ use common::digest::Digest;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::user::UserName;
+use node::openid::{Http, Metadata, ProviderError};
+use node::tls::wall_clock;
 use openidconnect::core::{
     CoreClient, CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm,
     CoreJwsSigningAlgorithm,
 };
 use openidconnect::{AccessToken, AdditionalClaims, ClientId, IdToken, Nonce, UserInfoClaims};
-use pacemaker_client::openid::{Http, Metadata, ProviderError};
-use pacemaker_client::tls::wall_clock;
 use pacemaker_core::records::users::Provider;
 use pacemaker_core::users::Claims;
 use serde::{Deserialize, Serialize};

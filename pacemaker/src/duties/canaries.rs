@@ -7,7 +7,7 @@ use common::api::statistics::{SeriesGrouping, StatisticsQuery};
 use common::id::ApplicationId;
 use common::node::NodeState;
 use common::statistics::{PeriodMetrics, Subject, Window};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::weights::{WINDOW, regression};
 use pacemaker_core::command::{Command, FailCanary};

@@ -26,7 +26,7 @@ use std::time::Duration;
 use common::id::Generation;
 use common::time::{Span, Timestamp};
 use host::{Backoff, error_chain};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordAccount, Rejection, RemoveCertificate};
 use parking_lot::Mutex;

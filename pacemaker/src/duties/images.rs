@@ -12,7 +12,7 @@ use common::application::VersionSpec;
 use common::application::image::{ImageSource, RegistryAccess};
 use common::id::WorkspaceStub;
 use futures_util::future::try_join_all;
-use pacemaker_client::registry::{RegistryError, RemoteImage};
+use node::registry::{RegistryError, RemoteImage};
 use pacemaker_core::deployment::{
     ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images,
 };

@@ -19,7 +19,7 @@ use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Span;
 use futures_util::stream;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{self, Command, CreateToken, RecordFetch, Rejection, RevokeToken};

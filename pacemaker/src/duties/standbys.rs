@@ -12,7 +12,7 @@ use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::future::join_all;
 use host::bugs::contain;
-use pacemaker_client::supervisor::call;
+use node::supervisor::call;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};

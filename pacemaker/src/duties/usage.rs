@@ -11,7 +11,7 @@ use common::protocol::Feature;
 use common::statistics::Window;
 use common::time::{Span, Timestamp};
 use futures_util::{StreamExt as _, stream};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::cluster::usage::{Amounts, HOUR};
 use pacemaker_core::command::{Command, RecordUsage};

@@ -7,7 +7,7 @@ use common::api::account::{AccountSession, AccountView, END_OTHER_SESSIONS, END_
 use common::id::TokenId;
 use common::user::UserName;
 use futures_util::future::try_join_all;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::command::{Command, LogOut};
 
 use crate::http::Api;

@@ -25,7 +25,7 @@ use common::node::Role;
 use common::rights::UserRole;
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
-use pacemaker_client::tls::{PeerIdentity, wall_clock};
+use node::tls::{PeerIdentity, wall_clock};
 use pacemaker_core::command::{Command, RecordTokenUse};
 use pacemaker_core::records::cluster::TokenRole;
 use pacemaker_core::records::users::Scope;

@@ -8,7 +8,7 @@ use common::api::{CertificateAnswer, CertificateRequest, NoQuery};
 use common::id::NodeId;
 use common::node::Role;
 use common::time::Timestamp;
-use pacemaker_client::tls::{PeerIdentity, Subject, wall_clock};
+use node::tls::{PeerIdentity, Subject, wall_clock};
 use parking_lot::Mutex;
 
 use crate::auth::authority::{Authority, AuthorityError};

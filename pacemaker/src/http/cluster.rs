@@ -10,7 +10,7 @@ use common::api::cluster::{
 };
 use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
 use pacemaker_core::node_reports::NodeReports;
 

@@ -14,7 +14,7 @@ use common::certificate::Certificates;
 use common::id::HostPattern;
 use common::secret::{MASK, Secret};
 use common::time::Timestamp;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAuthority};
 use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 

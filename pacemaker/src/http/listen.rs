@@ -8,7 +8,7 @@ use axum::extract::{FromRequestParts as _, Request};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::serve::{IncomingStream, Listener};
-use pacemaker_client::tls::{Peer, PeerIdentity, Tls, TlsListener};
+use node::tls::{Peer, PeerIdentity, Tls, TlsListener};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;

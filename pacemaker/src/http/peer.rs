@@ -11,7 +11,7 @@ use common::id::NodeId;
 use common::node::Role;
 use http::header::{AUTHORIZATION, CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue, StatusCode};
-use pacemaker_client::tls::{PeerIdentity, wall_clock};
+use node::tls::{PeerIdentity, wall_clock};
 
 use crate::consensus::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
 use crate::consensus::peer_server::{self, Service};

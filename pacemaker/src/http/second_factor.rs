@@ -11,7 +11,7 @@ use common::digest::Digest;
 use common::secret::Secret;
 use common::user::UserName;
 use http::StatusCode;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::command::{Command, SetSecondFactor};
 use pacemaker_core::records::users::SecondFactor;
 

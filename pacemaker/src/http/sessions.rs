@@ -18,7 +18,7 @@ use common::time::Span;
 use common::user::UserName;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::command::{Command, LogIn, LogOut};
 use pacemaker_core::records::users::{Author, SecondFactor};
 use pacemaker_core::users::Proof;

@@ -8,7 +8,7 @@ use common::digest::Digest;
 use common::id::TokenId;
 use common::rights::UserRole;
 use common::user::UserName;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddSshKey, Command, RemoveSshKey};
 use pacemaker_core::records::users::Scope;

@@ -10,7 +10,7 @@ use common::node::Role;
 use common::rights::UserRole;
 use common::statistics::{PeriodMetrics, Subject, Window};
 use common::time::{Span, Timestamp};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
 

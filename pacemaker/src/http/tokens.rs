@@ -8,7 +8,7 @@ use common::digest::Digest;
 use common::join_token::JoinToken;
 use common::protocol::Feature;
 use common::time::Timestamp;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command};
 

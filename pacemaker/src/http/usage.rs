@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::api::usage::{MonthlyUsage, USAGE, UsageQuery};
 use common::rights::UserRole;
 use common::time::Timestamp;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::cluster::usage::{Amounts, month_of};
 
 use crate::duties::usage::Meter;

@@ -7,7 +7,7 @@ use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::id::TokenId;
 use common::rights::UserRole;
 use common::user::UserName;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RevokeToken};
 use pacemaker_core::records::users::{AccessToken, Scope};

@@ -11,7 +11,7 @@ use common::api::users::{
 use common::id::{ApplicationId, WorkspaceStub};
 use common::user::UserName;
 use http::StatusCode;
-use pacemaker_client::openid::issuer_url;
+use node::openid::issuer_url;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RemoveUser, SetProvider};
 use pacemaker_core::records::users::{Grant, Provider, Scope, User};

@@ -12,7 +12,7 @@ use common::node::Node;
 use common::statistics::{Machine, PeriodMetrics, Record, Subject, Window};
 use futures_util::{StreamExt as _, stream};
 use host::error_chain;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};

@@ -11,7 +11,7 @@ use common::public_url::RouterPorts;
 use common::secret::Secret;
 use host::error_chain;
 use http::StatusCode;
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use pacemaker_client::{Connections, Waker};
 use pacemaker_core::command::Rejection;
 use pacemaker_core::instances::ClientPurpose;

@@ -9,7 +9,7 @@ use common::id::{ApplicationId, PluginName, ServiceName};
 use common::manifest::service::{MONGODB, POSTGRES, Server, server};
 use common::replication::{ServerStatus, SupervisorRequest};
 use common::secret::Secret;
-use pacemaker_client::supervisor::call;
+use node::supervisor::call;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
 use pacemaker_core::records::services::Offer;

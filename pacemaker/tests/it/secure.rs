@@ -10,8 +10,8 @@ use common::id::NodeId;
 use common::join_token::JoinToken;
 use common::node::{NodeDescription, Role};
 use common::time::{Span, Timestamp};
+use node::tls::{NodeIdentity, Subject, Tls, wall_clock};
 use pacemaker::{Authority, ClusterIdentity};
-use pacemaker_client::tls::{NodeIdentity, Subject, Tls, wall_clock};
 use pacemaker_client::{Client, JoinError};
 use tempfile::TempDir;
 

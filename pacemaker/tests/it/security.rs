@@ -10,8 +10,8 @@ use common::id::{Generation, NodeId};
 use common::join_token::JoinToken;
 use common::node::Role;
 use common::time::{Span, Timestamp};
+use node::tls::{NodeKey, Tls, TlsListener, wall_clock};
 use pacemaker::Authority;
-use pacemaker_client::tls::{NodeKey, Tls, TlsListener, wall_clock};
 use pacemaker_client::{Client, Error, JoinError};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
@@ -246,7 +246,7 @@ async fn expired_certificate_is_accepted_only_for_its_renewal() {
         .await;
     let renewed = renewed.unwrap();
     assert_eq!(renewed.pacemakers, std::slice::from_ref(&cluster.url));
-    let identity = pacemaker_client::tls::NodeIdentity::new(
+    let identity = node::tls::NodeIdentity::new(
         renewed.certificate,
         expired.identity().key.clone(),
         expired.identity().authority.clone(),

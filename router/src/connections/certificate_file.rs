@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use common::certificate::Certificates;
 use common::id::is_other_cluster;
-use pacemaker_client::DiskKey;
+use node::DiskKey;
 use serde::{Deserialize, Serialize};
 
 /// The version of the file format; files with another version are ignored.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use common::certificate::{Certificate, Certificates};
 use common::id::Generation;
-use pacemaker_client::rule_key::RuleKey;
+use node::rule_key::RuleKey;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -11,7 +11,7 @@ use common::digest::Digest;
 use common::id::ApplicationId;
 use common::rules::{ENTER_PATH, Guard};
 use common::time::{Span, Timestamp};
-use pacemaker_client::rule_key::{SignedFor, VisitorSession};
+use node::rule_key::{SignedFor, VisitorSession};
 
 use super::visitor::Visitor;
 
@@ -90,7 +90,7 @@ mod tests {
     use common::secret::Secret;
     use http::HeaderMap;
     use http::header::{COOKIE, HOST};
-    use pacemaker_client::rule_key::RuleKey;
+    use node::rule_key::RuleKey;
 
     use super::*;
     use crate::rules::visitor::Arrival;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use common::rules::{Guard, RequestRate};
 use common::time::{Span, Timestamp};
 use http::HeaderValue;
-use pacemaker_client::rule_key::SignedFor;
+use node::rule_key::SignedFor;
 
 use super::visitor::Visitor;
 

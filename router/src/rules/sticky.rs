@@ -3,7 +3,7 @@
 use common::id::InstanceId;
 use common::routing_table::Route;
 use common::time::Span;
-use pacemaker_client::rule_key::SignedFor;
+use node::rule_key::SignedFor;
 
 use super::visitor::Visitor;
 

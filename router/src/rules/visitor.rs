@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::time::{Span, Timestamp};
 use http::header::{ACCEPT, AUTHORIZATION, COOKIE, HOST};
 use http::{HeaderMap, HeaderValue};
-use pacemaker_client::rule_key::RuleKey;
+use node::rule_key::RuleKey;
 
 /// The beginning of the names of the router's cookies.
 const PREFIX: &str = "pm_router_";

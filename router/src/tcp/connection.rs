@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use common::id::ApplicationId;
 use common::rules::tcp::{PORT_PREAMBLE, TcpService};
-use pacemaker_client::dialer::{Destination, Dialer, Stream};
+use node::dialer::{Destination, Dialer, Stream};
 use rustls::ServerConfig;
 use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::TcpStream;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use common::id::{InstanceId, VersionNumber};
-use pacemaker_client::dialer::Destination;
+use node::dialer::Destination;
 use tokio::sync::Notify;
 
 use crate::statistics::tally::Tallies;

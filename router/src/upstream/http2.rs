@@ -5,7 +5,7 @@
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
-use pacemaker_client::dialer::Stream;
+use node::dialer::Stream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::http::intake::HEAD_MAX_BYTES;

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use pacemaker_client::dialer::Dialer;
+use node::dialer::Dialer;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 

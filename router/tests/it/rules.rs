@@ -6,7 +6,7 @@ use common::id::ApplicationId;
 use common::routing_table::Route;
 use common::rules::Guard;
 use common::secret::Secret;
-use pacemaker_client::rule_key::{RuleKey, SignedFor};
+use node::rule_key::{RuleKey, SignedFor};
 
 use crate::harness::backend::Script;
 use crate::harness::wire::{Wire, WireResponse};

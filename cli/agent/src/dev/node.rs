@@ -14,7 +14,8 @@ use common::manifest::runtime::IMAGE;
 use common::node::{NodeDescription, Role};
 use common::public_url::RouterPorts;
 use common::time::Span;
-use pacemaker_client::{Client, Gate};
+use node::Gate;
+use pacemaker_client::Client;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 

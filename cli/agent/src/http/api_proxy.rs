@@ -21,7 +21,7 @@ use common::secret::Secret;
 use host::error_chain;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use pacemaker_client::{Client, Relay};
 use router::{ApiProxy, Network, ROUTER_SECRET_HEADER};
 use tokio::net::TcpListener;

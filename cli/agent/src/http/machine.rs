@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 
 use super::readers::MetricsAccess;
 

@@ -11,7 +11,7 @@ use axum::http::header::AUTHORIZATION;
 use common::digest::Digest;
 use common::metrics::Names;
 use host::error_chain;
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use pacemaker_client::{Client, Error};
 use parking_lot::Mutex;
 use tokio::time::timeout;

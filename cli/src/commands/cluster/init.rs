@@ -16,8 +16,8 @@ use common::id::{HostPattern, NodeId};
 use common::join_token::JoinToken;
 use common::node::Role;
 use common::time::Span;
+use node::tls::Subject;
 use pacemaker::{Authority, AuthorityError, ClusterSettings, JoinTokenRecord};
-use pacemaker_client::tls::Subject;
 use serde::Serialize;
 
 use super::JoinCommand;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use common::manifest::nearest;
 use common::text::decode;
-use pacemaker_client::dotenv::{self, Dotenv};
+use node::dotenv::{self, Dotenv};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};

@@ -8,7 +8,7 @@ use common::api::logs::{LogEntry, LogLine, LogSearch};
 use common::time::{Span, Timestamp};
 use futures_util::{FutureExt as _, StreamExt as _};
 use jiff::Zoned;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 
 use super::screen::Screen;
 use super::{LINES_SHOWN, LogsArguments, period};

@@ -14,7 +14,7 @@ use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::future::join_all;
-use pacemaker_client::fetch_authority;
+use node::tls::fetch_authority;
 use tokio::time::{Instant, timeout};
 
 use super::{facts, service};

@@ -10,7 +10,7 @@ use common::id::{ApplicationName, WorkspaceStub};
 use common::rights::UserRole;
 use common::time::Span;
 use common::user::UserName;
-use pacemaker_client::tls::fingerprint;
+use node::tls::fingerprint;
 use serde::Serialize;
 
 use super::role::ROLES_HELP;

@@ -19,7 +19,7 @@ use std::time::SystemTime;
 use common::application::image::RegistryAccess;
 use common::instance::{Failure, FailureCode};
 use host::remove_if_present;
-use pacemaker_client::registry::{RegistryError, RemoteImage};
+use node::registry::{RegistryError, RemoteImage};
 use package::{ImageTree, Limits};
 use rustix::fs::OFlags;
 

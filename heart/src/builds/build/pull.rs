@@ -12,7 +12,7 @@ use common::instance::{Failure, FailureCode};
 use common::size::ByteSize;
 use common::time::Span;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use pacemaker_client::registry::{OciDescriptor, RegistryError, RemoteImage, blob_size};
+use node::registry::{OciDescriptor, RegistryError, RemoteImage, blob_size};
 
 use super::{Shared, blocking};
 use crate::failure::{failure, failure_of};

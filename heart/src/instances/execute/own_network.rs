@@ -11,7 +11,7 @@ use common::id::InstanceId;
 use common::instance::{Failure, FailureCode};
 use common::isolation::Boundary;
 use common::peers::{AssignedNetwork, Peer};
-use pacemaker_client::CachedFile;
+use node::CachedFile;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::log_drain::{AssignedLogDrain, DrainScheme, LogDrainError};
 use host::{Backoff, error_chain};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use reqwest::{StatusCode, Url};
 use tokio::time::Instant;
 

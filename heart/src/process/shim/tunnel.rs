@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use common::mesh::Mesh;
-use pacemaker_client::dialer::tunnel::{TunnelRequest, respond};
-use pacemaker_client::dialer::{Dialer, Stream, local, tunnel_directory};
-use pacemaker_client::tls::HANDSHAKE_TIMEOUT;
+use node::dialer::tunnel::{TunnelRequest, respond};
+use node::dialer::{Dialer, Stream, local, tunnel_directory};
+use node::tls::HANDSHAKE_TIMEOUT;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};

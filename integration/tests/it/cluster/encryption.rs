@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{NamespaceCluster, TestApp, eventually};
-use pacemaker_client::dialer::Dialer;
+use node::dialer::Dialer;
 use serde_json::json;
 use testing::{need, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -14,7 +14,7 @@ use common::time::Timestamp;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use integration::eventually;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use testing::{need, require, rounds};
 
 use self::rows::{Counter, Row, run_suggested};

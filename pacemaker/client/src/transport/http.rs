@@ -4,12 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use node::tls::{self, ExpectedPeer, Tls};
 use parking_lot::Mutex;
 use reqwest::ClientBuilder;
 use rustls::ClientConfig;
 
 use crate::error::Error;
-use crate::tls::{self, ExpectedPeer, Tls};
 use crate::transport::configuration;
 
 /// The hostname at which the routers of `pm dev` serve the API.

@@ -15,7 +15,7 @@ use common::api::users::PROVIDER;
 use common::digest::Digest;
 use common::secret::Secret;
 use http::{HeaderMap, StatusCode};
-use pacemaker_client::openid::{Http, Login, ProviderError};
+use node::openid::{Http, Login, ProviderError};
 use serde::{Deserialize, Serialize};
 
 use super::entry::{ReturnQuery, insecure_page, random_error};

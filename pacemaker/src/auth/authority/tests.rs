@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use common::id::NodeId;
 use common::node::Role;
-use pacemaker_client::tls::Tls;
+use node::tls::Tls;
 use rcgen::PKCS_ED25519;
 use x509_parser::extensions::GeneralName;
 

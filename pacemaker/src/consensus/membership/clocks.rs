@@ -11,8 +11,8 @@ use common::api::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClusterStatus};
 use common::id::NodeId;
 use common::node::Node;
 use common::time::{Span, Timestamp};
+use node::tls::wall_clock;
 use pacemaker_client::Comparison;
-use pacemaker_client::tls::wall_clock;
 use pacemaker_core::notifications::MachineProblem;
 use parking_lot::Mutex;
 

@@ -16,7 +16,7 @@ use common::node::{Node, NodeState};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use host::error_chain;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};

@@ -13,8 +13,8 @@ use common::protocol::ProtocolVersion;
 use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 use host::{free_bytes, used_bytes};
+use node::tls::{Tls, wall_clock};
 use pacemaker_client::Comparison;
-use pacemaker_client::tls::{Tls, wall_clock};
 use pacemaker_core::State;
 use pacemaker_core::notifications::MachineProblem;
 

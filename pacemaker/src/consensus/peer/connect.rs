@@ -11,7 +11,7 @@ use http::header::{AUTHORIZATION, CONNECTION, HOST, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use hyper::body::Body;
 use hyper_util::rt::TokioIo;
-use pacemaker_client::tls::{ExpectedPeer, Tls};
+use node::tls::{ExpectedPeer, Tls};
 use pacemaker_core::State;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -213,7 +213,7 @@ impl Zone {
         url: String,
         body: Option<Value>,
     ) -> io::Result<(StatusCode, Value)> {
-        let response = pacemaker_client::retry::send(|| {
+        let response = node::retry::send(|| {
             let request = self
                 .client
                 .request(method.clone(), &url)

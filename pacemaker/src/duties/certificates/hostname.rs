@@ -8,7 +8,7 @@ use common::api::certificates::ROUTERS_NOT_READY;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use host::error_chain;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::certificates::DueCertificate;
 use pacemaker_core::command::{Command, KeepCertificate, RecordCertificateFailure};
 use pacemaker_core::records::certificates::{Acme, Authority, OwnAuthority};

@@ -10,7 +10,7 @@ use common::time::{Span, Timestamp};
 use http::header::RETRY_AFTER;
 use http::{Request, Response};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use parking_lot::Mutex;
 use reqwest::{Body, Certificate, Client};
 

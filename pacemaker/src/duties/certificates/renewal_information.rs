@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::time::{Span, Timestamp};
 use host::error_chain;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RenewEarly};
 use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate};

@@ -12,7 +12,7 @@ use common::id::{InstanceId, RunId};
 use common::time::Span;
 use futures_util::future::BoxFuture;
 use http::Method;
-use pacemaker_client::dialer::Stream;
+use node::dialer::Stream;
 use pacemaker_core::crons::{CronCall, CronTarget};
 use pacemaker_core::records::crons::CronResult;
 use tokio::sync::oneshot;

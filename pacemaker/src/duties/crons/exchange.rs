@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use pacemaker_client::dialer::Stream;
+use node::dialer::Stream;
 
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 

@@ -8,7 +8,7 @@ use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::statistics::{PeriodMetrics, Window};
 use common::time::Span;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::applications::weights::{WINDOW, more_errors};
 use pacemaker_core::command::{Command, RecordTrouble};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use common::application::image::ImageSource;
 use common::id::ApplicationId;
 use host::Backoff;
-use pacemaker_client::registry::RemoteImage;
+use node::registry::RemoteImage;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy};
 use pacemaker_core::notifications::Alert;

@@ -8,7 +8,7 @@ use common::api::statistics::{SeriesGrouping, StatisticsQuery};
 use common::id::ApplicationId;
 use common::statistics::Window;
 use common::time::Span;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordIncidents};
 use pacemaker_core::notifications::{Alert, disk_forecast, forecast_cause};

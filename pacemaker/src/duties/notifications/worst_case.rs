@@ -8,7 +8,7 @@ use common::api::notifications::Notification;
 use common::id::ChannelId;
 use common::time::Timestamp;
 use futures_util::future::join_all;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::notifications::{Delivery, Heartbeat};
 use pacemaker_core::records::users::Scope;

@@ -7,7 +7,7 @@ use common::id::{NodeId, TokenId};
 use common::rights::UserRole;
 use http::StatusCode;
 use http::request::Parts;
-use pacemaker_client::tls::PeerIdentity;
+use node::tls::PeerIdentity;
 use pacemaker_core::State;
 use pacemaker_core::records::users::{Author, Scope};
 

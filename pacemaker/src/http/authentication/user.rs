@@ -9,7 +9,7 @@ use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use http::StatusCode;
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::users::{Author, Scope};
 use pacemaker_core::users::Holder;

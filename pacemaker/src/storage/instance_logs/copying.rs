@@ -15,7 +15,7 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, stream};
 use host::{blocking, error_chain, remove_if_present};
 use logs::{Chunk, StoredLog};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use pacemaker_client::{LogChunk, LogPosition};
 use reqwest::{RequestBuilder, Response, StatusCode};
 use tokio::time::Instant;

@@ -15,9 +15,9 @@ use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
 use common::node::Role;
 use common::rights::UserRole;
+use node::tls::{Tls, wall_clock};
 use pacemaker::Authority;
 use pacemaker_client::Connections;
-use pacemaker_client::tls::{Tls, wall_clock};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 

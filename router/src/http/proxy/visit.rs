@@ -9,7 +9,7 @@ use http::header::{
     STRICT_TRANSPORT_SECURITY,
 };
 use http::{HeaderMap, HeaderValue, Method, Response, Version};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 
 use super::PreparedRequest;
 use crate::http::body::ResponseBody;

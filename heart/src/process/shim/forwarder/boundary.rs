@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use common::isolation::Boundary;
 use futures_util::future::join_all;
-use pacemaker_client::CachedFile;
+use node::CachedFile;
 use parking_lot::Mutex;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep_until, timeout};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::rules::tcp::PORT_PREAMBLE;
-use pacemaker_client::dialer::{Stream, local};
+use node::dialer::{Stream, local};
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpStream, UnixStream};

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use common::application::renewal;
 use common::peers::Peer;
-use pacemaker_client::CachedFile;
-use pacemaker_client::dialer::{Destination, Dialer, Stream};
+use node::CachedFile;
+use node::dialer::{Destination, Dialer, Stream};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};

@@ -5,7 +5,7 @@ use std::io;
 use common::id::NodeId;
 use common::replication::{Lineage, ServerDuty, ServerRole, ServerStatus, SupervisorRequest};
 use common::time::Span;
-use pacemaker_client::supervisor::SignedConnection;
+use node::supervisor::SignedConnection;
 use tokio::net::TcpStream;
 
 use super::member::{Member, grant_expiry, query_failed};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::replication::{Partner, ServerDuty, ServerStage, SupervisorRequest};
 use futures_util::FutureExt as _;
-use pacemaker_client::supervisor::call;
+use node::supervisor::call;
 use rustix::process::Pid;
 use tokio::time::timeout;
 use tokio_postgres::Client;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::replication::{Lineage, Partner, ServerStage, SupervisorRequest};
 use common::wal_archive::SLOT;
-use pacemaker_client::supervisor::call;
+use node::supervisor::call;
 use tokio::time::Instant;
 
 use super::member::{Member, log, sleep, standby_signal};

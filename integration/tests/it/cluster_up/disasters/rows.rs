@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use common::api::applications::ServiceView;
 use common::time::Timestamp;
 use integration::{Connection, eventually, lasts};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use serde_json::{Value, json};
 
 use crate::cluster_up::servers::Computer;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use common::api::applications::ServiceView;
 use futures_util::future::join_all;
 use integration::{NamespaceCluster, eventually, lasts, pm_program};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use testing::{need, require};
 
 use super::rows::{Counter, Row, run_suggested};

@@ -10,7 +10,7 @@ use common::api::crons::{ADD, NewCron, REMOVE};
 use common::cron::{Schedule, Zone};
 use common::id::{ApplicationId, InstanceTypeName};
 use maud::{Markup, html};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use serde::Deserialize;
 
 use super::ApplicationPage;

@@ -10,8 +10,8 @@ use common::api::domains::{ADD, AddDomain, CHECK, DomainSource, DomainView, LIST
 use common::id::{ApplicationId, HostPattern};
 use http::StatusCode;
 use maud::{Markup, html};
-use pacemaker_client::hostname;
-use pacemaker_client::tls::wall_clock;
+use node::hostname;
+use node::tls::wall_clock;
 use serde::Deserialize;
 
 use super::ApplicationPage;

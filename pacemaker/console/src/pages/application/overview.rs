@@ -15,7 +15,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::size::ByteSize;
 use common::time::{Span, latency};
 use maud::{Markup, html};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use serde::Deserialize;
 
 use super::parts::parts;

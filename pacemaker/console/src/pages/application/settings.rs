@@ -12,7 +12,7 @@ use common::secret::Secret;
 use common::settings::VariableNameError;
 use http::StatusCode;
 use maud::{Markup, html};
-use pacemaker_client::dotenv;
+use node::dotenv;
 use serde::Deserialize;
 
 use super::{ApplicationPage, redirect_to_job};

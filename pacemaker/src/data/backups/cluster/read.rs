@@ -9,7 +9,7 @@ use common::id::NodeId;
 use common::node::{Node, NodeDescription};
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 
 use super::{
     AuthorityKey, BackupIndex, FORMAT, INDEX, KEY, MISSING, PACKAGES, STATE, sealer_of, signature,

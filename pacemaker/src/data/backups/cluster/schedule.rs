@@ -27,7 +27,7 @@ impl Duty for ScheduledBackups {
     type Task = ();
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        let is_due = state.is_cluster_backup_due(pacemaker_client::tls::wall_clock());
+        let is_due = state.is_cluster_backup_due(node::tls::wall_clock());
         is_due.then_some(((), ())).into_iter().collect()
     }
 
@@ -59,7 +59,7 @@ impl ScheduledBackups {
         });
         let (bucket, cluster, key) = target
             .ok_or_else(|| io::Error::other("the cluster no longer has a bucket for backups"))?;
-        let at = pacemaker_client::tls::wall_clock();
+        let at = node::tls::wall_clock();
         // Outside the folder of the services' backups, in which `pm cluster bucket` looks for unknown ones.
         let object = format!(
             "clusters/{cluster}/{}.tar",

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 use parking_lot::Mutex;
 
 use super::{AuthorityKey, BackupIndex, FORMAT, INDEX, MISSING, PACKAGES, STATE, signature};

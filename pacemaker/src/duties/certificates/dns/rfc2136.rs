@@ -9,7 +9,7 @@ use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::rdata::TXT;
 use hickory_proto::rr::rdata::tsig::TsigAlgorithm;
 use hickory_proto::rr::{self, RData, RecordSet, TSigner};
-use pacemaker_client::tls::wall_clock;
+use node::tls::wall_clock;
 
 use super::name_servers::{address_of, exchange, name};
 use super::{Change, Record, TTL, Zone};

@@ -13,7 +13,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::fetch_authority;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

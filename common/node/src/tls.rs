@@ -22,6 +22,7 @@
 mod accept;
 mod certificate;
 mod error;
+mod first_contact;
 mod identity;
 mod key;
 mod verify;
@@ -42,15 +43,13 @@ use rustls::{ClientConfig, ServerConfig, ServerConnection, SignatureScheme};
 use tokio::sync::watch;
 
 pub use crate::tls::accept::{HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, Peer, TlsListener};
-pub(crate) use crate::tls::certificate::pem_of;
 pub use crate::tls::certificate::{Subject, SubjectError};
 pub use crate::tls::error::TlsError;
+pub use crate::tls::first_contact::fetch_authority;
 pub use crate::tls::identity::NodeIdentity;
 pub use crate::tls::key::NodeKey;
 use crate::tls::verify::ClientVerifier;
-pub(crate) use crate::tls::verify::{
-    PublicVerifier, Roots, ServerVerifier, algorithms, verify_signatures,
-};
+pub(crate) use crate::tls::verify::{PublicVerifier, Roots, ServerVerifier, algorithms};
 
 /// The only protocol inside TLS connections.
 const PROTOCOL: &[u8] = b"http/1.1";
@@ -181,7 +180,8 @@ impl Tls {
     }
 
     /// A number that increases with each replacement.
-    pub(crate) fn generation(&self) -> u64 {
+    #[must_use]
+    pub fn generation(&self) -> u64 {
         self.active.borrow().generation
     }
 
@@ -305,13 +305,17 @@ pub fn fingerprint(authority: &str) -> Result<Digest, TlsError> {
 
 /// A client configuration that trusts one authority and presents no certificate: for users, who connect to pacemakers,
 /// or to a router at the API's hostname.
-pub(crate) fn pinned_config(authority: &str) -> Result<ClientConfig, TlsError> {
+///
+/// # Errors
+/// If the authority is not a certificate.
+pub fn pinned_config(authority: &str) -> Result<ClientConfig, TlsError> {
     let roots = Roots::from_pem(authority)?;
     Ok(client_config(PublicVerifier::new(roots)?, None))
 }
 
 /// A client configuration for unencrypted connections.
-pub(crate) fn no_trust_config() -> ClientConfig {
+#[must_use]
+pub fn no_trust_config() -> ClientConfig {
     ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("the provider has the cipher suites of TLS 1.3")

@@ -1,0 +1,21 @@
+//! The parts that all roles of a node share.
+//!
+//! They reach each other ([`tls`], [`dialer`], [`supervisor`]), protect their routes and secrets ([`Gate`], [`DiskKey`],
+//! [`rule_key`]), ask outside services ([`registry`], [`openid`]), and read what people type ([`dotenv`], [`hostname`]).
+
+mod cached_file;
+pub mod dialer;
+mod disk_key;
+pub mod dotenv;
+mod gate;
+pub mod hostname;
+pub mod openid;
+pub mod registry;
+pub mod retry;
+pub mod rule_key;
+pub mod supervisor;
+pub mod tls;
+
+pub use crate::cached_file::CachedFile;
+pub use crate::disk_key::DiskKey;
+pub use crate::gate::Gate;
