@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 
 use super::authority::{Authority, run};
-use super::{ANY, until};
+use super::{ANY, SHOP, until};
 
 /// The TSIG key, in base64.
 pub(crate) const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=";
@@ -85,6 +85,12 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     })
     .await?;
     ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
+    // X13: no request for this name would reach a router.
+    dev.pm(&["domain", "add", "hello", SHOP]).await?.success()?;
+    eventually("the name has a certificate", || async {
+        until(&dev, SHOP).await.ok()?
+    })
+    .await?;
     dev.mark_passed();
     Ok(())
 }

@@ -163,7 +163,7 @@ async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<
     Ok(account.new_order(&NewOrder::new(&identifiers)).await?)
 }
 
-/// Gets a certificate for one hostname, or with `dns` for a wildcard. `replaces` is the chain of its present one.
+/// Gets a certificate for one hostname, which `dns` proves if it is given. `replaces` is the chain of its present one.
 pub(super) async fn obtain(
     account: &Account,
     name: &str,
@@ -198,8 +198,8 @@ async fn start_challenge(
     dns: Option<&DnsEditor>,
     record: &mut Option<Record>,
 ) -> Result<(), AcmeError> {
-    let wildcard = name.strip_prefix("*.");
-    let (kind, location) = match wildcard {
+    let domain = name.strip_prefix("*.").unwrap_or(name);
+    let (kind, location) = match dns {
         Some(_) => (ChallengeType::Dns01, "in the DNS"),
         None => (ChallengeType::Http01, "on port 80"),
     };
@@ -211,7 +211,7 @@ async fn start_challenge(
         }
         let challenge = authorization.challenge(kind.clone());
         let mut challenge = challenge.ok_or(AcmeError::NoChallenge(location))?;
-        if let Some((dns, domain)) = dns.zip(wildcard) {
+        if let Some(dns) = dns {
             let value = challenge.key_authorization().dns_value();
             dns.add(record.insert(Record::challenge(domain, &value)))
                 .await?;

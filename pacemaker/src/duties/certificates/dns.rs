@@ -1,4 +1,4 @@
-//! DNS records that prove to an authority who controls a domain: the only way to a wildcard certificate.
+//! DNS records that prove to an authority who controls a domain: for wildcards, and for names behind a proxy.
 //!
 //! The provider of the domain's zone creates them; each provider has a file here. For any other, an administrator
 //! provides a hook: `dns` in the data directory of each machine with a pacemaker.

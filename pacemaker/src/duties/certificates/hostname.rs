@@ -52,6 +52,8 @@ enum Reason {
 /// Whether an authority would find a router at a hostname.
 enum DnsStatus {
     Open,
+    /// It is a wildcard, or leads elsewhere, as to a proxy. A record in its zone proves it.
+    Provable(DnsEditor),
     /// Nothing answers from here. From outside, a router may still be reachable.
     Unreachable,
     /// Asking the authority is useless, for this reason.
@@ -91,9 +93,11 @@ impl CertificateIssuer {
             Authority::Acme(acme) => self.dns_status(acme, name).await,
         };
         match dns_status {
-            DnsStatus::Open => self.obtain(&authority, &due, false).await,
+            DnsStatus::Open | DnsStatus::Provable(_) => {
+                self.obtain(&authority, &due, &dns_status).await;
+            }
             DnsStatus::Unreachable if due.paused_until.is_none() => {
-                self.obtain(&authority, &due, true).await;
+                self.obtain(&authority, &due, &dns_status).await;
             }
             // The authority's last answer is still the reason.
             DnsStatus::Unreachable => return false,
@@ -129,10 +133,9 @@ impl CertificateIssuer {
 
     /// Whether the authority would find a router of this cluster.
     async fn dns_status(&self, acme: &Acme, name: &str) -> DnsStatus {
+        let editor = DnsEditor::of(name, &self.context);
         if name.starts_with("*.") {
-            // For wildcards, it checks the DNS.
-            let missing = DnsEditor::of(name, &self.context).err();
-            return missing.map_or(DnsStatus::Open, DnsStatus::Closed);
+            return editor.map_or_else(DnsStatus::Closed, DnsStatus::Provable);
         }
         let (found, routers) = self.resolve(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
@@ -141,8 +144,12 @@ impl CertificateIssuer {
                 DnsStatus::Closed(ROUTERS_NOT_READY.to_owned())
             }
             Resolution::Here(_) => DnsStatus::Open,
+            // A hook may only know the zone of a wildcard.
+            _ if let Ok(provider @ DnsEditor::Provider(_)) = editor => {
+                DnsStatus::Provable(provider)
+            }
             Resolution::Unreachable => DnsStatus::Unreachable,
-            Resolution::Unknown | Resolution::Elsewhere => {
+            Resolution::Unknown | Resolution::Elsewhere | Resolution::Cloudflare => {
                 let missing = found.missing(name, acme.port, &routers);
                 missing.map_or(DnsStatus::Open, DnsStatus::Closed)
             }
@@ -187,15 +194,16 @@ impl CertificateIssuer {
         }
     }
 
-    async fn obtain(&self, authority: &Authority, due: &DueCertificate, is_unreachable: bool) {
+    async fn obtain(&self, authority: &Authority, due: &DueCertificate, status: &DnsStatus) {
         let name = &due.name;
         let signed = match authority {
             Authority::Own(own) => self.sign(own, name),
-            Authority::Acme(acme) => match timeout(TIMEOUT, self.order_from_acme(acme, name)).await
-            {
-                Ok(signed) => signed,
-                Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
-            },
+            Authority::Acme(acme) => {
+                match timeout(TIMEOUT, self.order_from_acme(acme, name, status)).await {
+                    Ok(signed) => signed,
+                    Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
+                }
+            }
         };
         let stored = match signed {
             Ok(signed) => self.store(authority, name, signed).await,
@@ -233,7 +241,7 @@ impl CertificateIssuer {
             why: cause,
             again: now.after(delay),
             is_refusal,
-            is_unreachable: is_refusal && is_unreachable,
+            is_unreachable: is_refusal && matches!(status, DnsStatus::Unreachable),
         })
         .await;
     }
@@ -292,18 +300,23 @@ impl CertificateIssuer {
         ))
     }
 
-    async fn order_from_acme(&self, acme: &Acme, name: &str) -> Result<Read, IssueFailure> {
+    async fn order_from_acme(
+        &self,
+        acme: &Acme,
+        name: &str,
+        status: &DnsStatus,
+    ) -> Result<Read, IssueFailure> {
         let (http, credentials) = self.access(acme)?;
         let current = self
             .context
             .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
-        let dns = name
-            .starts_with("*.")
-            .then(|| DnsEditor::of(name, &self.context));
-        let dns = dns.transpose()?;
+        let dns = match status {
+            DnsStatus::Provable(editor) => Some(editor),
+            DnsStatus::Open | DnsStatus::Unreachable | DnsStatus::Closed(_) => None,
+        };
         let signed = async {
             let account = acme::open_account(&http, &credentials).await?;
-            acme::obtain(&account, name, current.as_deref(), dns.as_ref()).await
+            acme::obtain(&account, name, current.as_deref(), dns).await
         };
         let signed = signed.await;
         let delay = |default| http.retry_after().map_or(default, limits::clamp_delay);

@@ -26,6 +26,8 @@ pub(crate) enum Resolution {
     Unknown,
     /// To something else.
     Elsewhere,
+    /// To Cloudflare, which does not pass the request on to a router.
+    Cloudflare,
     /// To an address that does not answer, at least not from here: some networks cannot reach their own public
     /// address.
     Unreachable,
@@ -80,6 +82,7 @@ async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
         .map_err(io::Error::other)?;
     let url = format!("http://{host}:{port}{CHECK_PATH}");
     let mut answer = client.get(url).send().await.map_err(io::Error::other)?;
+    let is_cloudflare = answer.headers().contains_key("cf-ray");
     let mut text = Vec::new();
     while text.len() < ANSWER_MAX_BYTES
         && let Some(part) = answer.chunk().await.map_err(io::Error::other)?
@@ -90,6 +93,7 @@ async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
     let mut fields = text.split_whitespace();
     Ok(match fields.next() {
         Some(word) if word == cluster => Resolution::Here(fields.next().map(str::to_owned)),
+        Some(_) | None if is_cloudflare => Resolution::Cloudflare,
         Some(_) | None => Resolution::Elsewhere,
     })
 }
@@ -110,9 +114,40 @@ impl LookupResult {
             Resolution::Elsewhere => Some(format!(
                 "`{name}` leads to {addresses}, where no router of this cluster answers on port {port}: it needs {record}"
             )),
+            Resolution::Cloudflare => Some(format!(
+                "`{name}` is behind Cloudflare, which does not pass the authority's request on; in its mode \"Full (strict)\", it wants a certificate first. Run `pm domain cert dns ZONE cloudflare`, so that the cluster proves the name in the DNS"
+            )),
             Resolution::Unreachable => Some(format!(
                 "`{name}` leads to {addresses}, where nothing answers on port {port}: open this port, and forward it to a router's"
             )),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    /// X13
+    #[tokio::test]
+    async fn refusal_of_cloudflare_is_named_as_the_cause() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let proxy = async {
+            let (mut client, _) = listener.accept().await.unwrap();
+            assert!(client.read(&mut [0; 1_000]).await.unwrap() > 0);
+            let response = b"HTTP/1.1 526 \r\ncf-ray: 1-FRA\r\ncontent-length: 0\r\n\r\n";
+            client.write_all(response).await.unwrap();
+        };
+
+        let (found, ()) = tokio::join!(resolve("127.0.0.1", port, "c1"), proxy);
+
+        let missing = found.missing("shop.example.test", port, &[]).unwrap();
+        assert!(
+            missing.contains("behind Cloudflare") && missing.contains("`pm domain cert dns"),
+            "{missing}"
+        );
     }
 }
