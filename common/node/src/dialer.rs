@@ -14,11 +14,14 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use common::id::{InstanceId, NodeId};
 use common::mesh::Mesh;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
@@ -28,6 +31,9 @@ use crate::tls::{NodeIdentity, Tls};
 
 /// The name of the mesh in the [`tunnel_directory`].
 pub const MESH_FILE: &str = "mesh.json";
+
+/// The time for the handshake of a tunnel whose machine responds. When encryption begins, all connections have one at once.
+const BUSY_TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection without TLS on the left, or with it on the right.
 pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
@@ -108,6 +114,48 @@ impl Dialer {
     /// # Errors
     /// As for TCP: through a tunnel too, a connection is refused if the instance does not listen.
     pub async fn connect(&self, to: Destination) -> io::Result<Stream> {
+        match self.route(to)? {
+            Some((node, address)) => {
+                Box::pin(TunnelRequest::Connect(to).send(self.tls()?, node, address)).await
+            }
+            None => self.connect_plainly(to).await.map(Either::Left),
+        }
+    }
+
+    /// The same within a time limit. A kernel accepts connections however busy its machine is, but a tunnel's handshake
+    /// needs the processors of both machines. So that gets more time once the other machine has responded.
+    ///
+    /// # Errors
+    /// The outer one if the time is up.
+    pub async fn connect_within(
+        &self,
+        to: Destination,
+        limit: Duration,
+    ) -> Result<io::Result<Stream>, Elapsed> {
+        let (node, address) = match self.route(to) {
+            Ok(Some(tunnel)) => tunnel,
+            Ok(None) => {
+                return timeout(limit, async {
+                    self.connect_plainly(to).await.map(Either::Left)
+                })
+                .await;
+            }
+            Err(error) => return Ok(Err(error)),
+        };
+        Box::pin(async {
+            let socket = timeout(limit, TcpStream::connect(address)).await?;
+            timeout(BUSY_TUNNEL_TIMEOUT, async {
+                TunnelRequest::Connect(to)
+                    .send_on(self.tls()?, node, socket?)
+                    .await
+            })
+            .await
+        })
+        .await
+    }
+
+    /// The tunnel that leads to a destination; none if it is reached directly.
+    fn route(&self, to: Destination) -> io::Result<Option<(NodeId, SocketAddr)>> {
         let mesh = self
             .mesh()
             .filter(|mesh| match (to.instance, to.inner_port) {
@@ -124,12 +172,7 @@ impl Dialer {
         }) {
             return Err(rustix::io::Errno::HOSTUNREACH.into());
         }
-        match self.tunnel_to(mesh.as_deref(), to.address)? {
-            Some((node, address)) => {
-                Box::pin(TunnelRequest::Connect(to).send(self.tls()?, node, address)).await
-            }
-            None => self.connect_plainly(to).await.map(Either::Left),
-        }
+        self.tunnel_to(mesh.as_deref(), to.address)
     }
 
     /// Connects through a tunnel, whether or not the cluster demands that.

@@ -33,7 +33,17 @@ impl TunnelRequest {
         node: NodeId,
         address: SocketAddr,
     ) -> io::Result<Stream> {
-        let socket = TcpStream::connect(address).await?;
+        self.send_on(tls, node, TcpStream::connect(address).await?)
+            .await
+    }
+
+    pub(super) async fn send_on(
+        self,
+        tls: &Tls,
+        node: NodeId,
+        socket: TcpStream,
+    ) -> io::Result<Stream> {
+        let address = socket.peer_addr()?;
         socket.set_nodelay(true)?;
         let connector = TlsConnector::from(tls.client_config(ExpectedPeer::Tunnel(node)));
         let mut stream = connector.connect(address.ip().into(), socket).await?;

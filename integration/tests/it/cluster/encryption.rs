@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{NamespaceCluster, TestApp, eventually};
+use integration::{NamespaceCluster, TestApp, eventually, lasts};
 use node::dialer::Dialer;
 use serde_json::json;
 use testing::{need, require};
@@ -309,6 +309,31 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
         node.connect(instance.into()).await.err()
     })
     .await?;
+    cluster.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn encryption_begins_without_a_lost_request_while_a_machine_is_busy() -> Result<()> {
+    let cluster = NamespaceCluster::start(&["pacemaker", "heart", "router"]).await?;
+    pm(&cluster, "cluster encrypt --off").await?;
+    cluster.deploy(&servers(1)?).await?;
+    cluster.answers_through(&[3], "web").await?;
+    let mut tunnels = cluster.network.processes(2)?;
+    tunnels.retain(|process| process.command_line().contains("shim tunnel"));
+    let tunnel = tunnels.first().context("it has a tunnel")?;
+    let load = cluster.load(3, "web", 8);
+    load.wait_for(20).await?;
+
+    // It gets no processor for longer than a router waits for a connection.
+    tunnel.pause();
+    let switched = pm(&cluster, "cluster encrypt").await;
+    lasts(Duration::from_secs(3)).await;
+    tunnel.resume();
+
+    switched?;
+    load.wait_for(50).await?;
+    load.stop().await.all_answered()?;
     cluster.mark_passed();
     Ok(())
 }

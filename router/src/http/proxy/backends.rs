@@ -246,7 +246,12 @@ pub(super) async fn connect(
     worker.statistics().backend_connections.add(1);
     let (limit, mesh) = (worker.shared.limits.connect, worker.pool.mesh.get());
     let started = Instant::now();
-    let stream = match timeout(limit, worker.shared.dialer.connect(backend.destination())).await {
+    let stream = match worker
+        .shared
+        .dialer
+        .connect_within(backend.destination(), limit)
+        .await
+    {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             tracing::debug!(instance = backend.instance.0, address = %backend.address, %error, "could not connect to a backend");
