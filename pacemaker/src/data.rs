@@ -13,6 +13,7 @@
 
 mod archives;
 pub(crate) mod backups;
+pub(crate) mod bucket;
 mod client;
 mod file_stream;
 mod gzip;

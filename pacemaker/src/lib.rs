@@ -64,7 +64,9 @@ pub use crate::auth::authority::{Authority, AuthorityError};
 pub use crate::config::{ClusterIdentity, Config, ConfigError, token_hash};
 pub use crate::consensus::identity::IdentityError;
 pub use crate::crash_point::CrashPoint;
-pub use crate::data::backups::cluster::{BackupError, ClusterBackup};
+pub use crate::data::backups::cluster::{
+    ApplicationOutcome, BackupError, ClusterBackup, ClusterFolder, OpenedBackup, ServiceOutcome,
+};
 pub use crate::error::Error;
 pub use crate::http::not_found_page;
 pub use crate::raft::{LostMember, OpenError, ProposeError, RecoveryError, Survivor};

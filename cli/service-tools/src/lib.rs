@@ -106,6 +106,9 @@ pub(crate) struct DataSelector {
     /// The number of the kept data to open, to put in place, or to delete; or that of a standby.
     #[arg(long, value_name = "NUMBER")]
     with: Option<u64>,
+    /// The numbers of kept data that goes along with the live data.
+    #[arg(long, value_name = "NUMBER")]
+    also: Vec<u64>,
     /// Leave out the rows in a test.
     #[arg(long)]
     schema: bool,

@@ -396,6 +396,9 @@ pub struct ServiceView {
     /// The backups, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<BackupView>,
+    /// The files that its managed server had before takeovers, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_files: Vec<super::services::EarlierFiles>,
     /// The backup schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<BackupPlan>,

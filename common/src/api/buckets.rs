@@ -147,3 +147,14 @@ pub struct AdoptRequest {
     /// The name of the object.
     pub object: String,
 }
+
+impl UnknownBackup {
+    /// True for a whole backup of this service. The names of an archive's parts begin with `0-`.
+    #[must_use]
+    pub fn is_backup_of(&self, workspace: &str, application: &str, service: &ServiceName) -> bool {
+        let name = self
+            .object
+            .split_once(&format!("/{workspace}/{application}/{service}/"));
+        name.is_some_and(|(_, file)| !file.starts_with("0-"))
+    }
+}

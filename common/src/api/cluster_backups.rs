@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::data_copies::DataCopy;
 use super::{Endpoint, Json, NoQuery, Octets};
 use crate::rights::UserRole;
 use crate::secret::Secret;
@@ -42,6 +43,22 @@ pub const END_SCHEDULE: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
 )
 .answers(204);
 
+/// Accept the risk of losing a machine, or end that.
+pub const ACCEPT_RISK: Endpoint<(), NoQuery, Json<RiskRequest>, ()> = Endpoint::put(
+    "/v1/cluster/backups/risk",
+    "accept the risk of losing a machine",
+    "Choose whether the cluster's status reports data that would be lost with one machine",
+)
+.answers(204);
+
+/// A decision about data that would be lost with one machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RiskRequest {
+    /// True if the cluster's status does not report it.
+    pub is_accepted: bool,
+}
+
 /// A request for a backup into the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -52,6 +69,9 @@ pub struct ClusterBackupRequest {
     /// The time between two backups from now on. If omitted, the schedule stays as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<Span>,
+    /// True to back up all services first, as scheduled backups do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_services: bool,
 }
 
 /// The cluster's backups in the bucket.
@@ -67,6 +87,15 @@ pub struct ClusterBackupsView {
     pub failure: Option<String>,
     /// The backups, newest first.
     pub backups: Vec<ClusterBackupView>,
+    /// The bucket for new backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<BucketAddress>,
+    /// The copies of the cluster's state: on the pacemakers, and the newest in the bucket. Omitted for `pm dev`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<DataCopy>,
+    /// True if an administrator has accepted that the loss of one machine may cost everything.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_risk_accepted: bool,
 }
 
 /// A backup in the bucket.
@@ -78,4 +107,17 @@ pub struct ClusterBackupView {
     pub at: Timestamp,
     /// Its size in bytes.
     pub size: u64,
+}
+
+/// A bucket, without its secret key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BucketAddress {
+    /// `s3://bucket/prefix`.
+    pub url: String,
+    /// The endpoint, if it is not Amazon's.
+    pub endpoint: Option<String>,
+    /// The region.
+    pub region: Option<String>,
+    /// The access key ID.
+    pub access_key: String,
 }

@@ -299,6 +299,22 @@ pub struct BackupView {
     /// The set that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<BackupSet>,
+    /// The time of its data, if that differs from `at`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_at: Option<Timestamp>,
+    /// Its location, such as `on node 2` or `in the bucket`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+}
+
+/// The files that a managed server had before a takeover. Its other backups are dumps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EarlierFiles {
+    /// The files, as a backup of the server's own directory.
+    pub backup: BackupView,
+    /// The command that swaps them with the live data; omitted while their machine is away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
 }
 
 /// A backup that was restored next to the live data.
@@ -311,6 +327,12 @@ pub struct CopyView {
 }
 
 impl BackupView {
+    /// The time of its data.
+    #[must_use]
+    pub fn data_time(&self) -> Timestamp {
+        self.data_at.unwrap_or(self.at)
+    }
+
     /// True for data that a restore or an import replaced.
     #[must_use]
     pub fn is_replaced_data(&self) -> bool {

@@ -169,6 +169,8 @@ features! {
         Toolchains: "toolchains, and versions of managed servers",
         KeptImageFiles: "kept databases of images",
         ReplacedPaths: "keeping a path instead of another",
+        SetAsideCopies: "the places and times of data that was set aside",
+        CompleteClusterBackups: "scheduled backups of the cluster with its services, and accepting the risk without them",
     ],
 }
 

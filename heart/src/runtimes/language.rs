@@ -371,6 +371,7 @@ mod tests {
         assert_eq!(language.programs(&path("absent")).count(), 0);
     }
 
+    /// X11
     #[test]
     fn version_that_is_too_old_is_not_offered() {
         let tar = |oldest| Language {

@@ -85,7 +85,7 @@ impl Transport {
             .map_err(|error| configuration("the token", error))?;
         authorization.set_sensitive(true);
         let http = match authority {
-            Some(authority) => Http::pinned(authority)?,
+            Some(authority) => Http::pinned(endpoints, authority)?,
             None => Http::plain(endpoints)?,
         };
         Ok(Self {
@@ -108,7 +108,7 @@ impl Transport {
     pub(crate) fn anonymous(endpoints: &[String], authority: &str) -> Result<Self, Error> {
         Ok(Self {
             route: Route::new(endpoints)?,
-            http: Http::pinned(authority)?,
+            http: Http::pinned(endpoints, authority)?,
             authorization: None,
         })
     }

@@ -62,7 +62,11 @@ impl Action {
 impl Transition<'_> {
     fn perform(&mut self, action: &Action) -> Result<(), Rejection> {
         match action {
-            Action::MarkSilent { node, role } => self.mark_silent(*node, *role),
+            Action::MarkSilent {
+                node,
+                role,
+                reported,
+            } => self.mark_silent(*node, *role, *reported),
             Action::MarkHeard { node, role } => self.mark_alive(*node, *role),
             Action::Observe {
                 instance,

@@ -27,6 +27,9 @@ pub enum Action {
         node: NodeId,
         /// The role: heart or router.
         role: Role,
+        /// The time of a heart's last report, if this leader has had one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reported: Option<Timestamp>,
     },
     /// Marks a silent role that has reported again. Fenced by the role being silent.
     MarkHeard {

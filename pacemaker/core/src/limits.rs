@@ -24,7 +24,7 @@ pub const SSH_KEYS_PER_USER_MAX: usize = 20;
 pub const DNS_ZONES_MAX: usize = 200;
 /// Former hostnames of the cluster. Each one adds a route and a certificate to every application.
 pub const OLD_HOSTNAMES_MAX: usize = 3;
-/// Backups of the cluster in the bucket. Each one contains all packages.
+/// Backups of the cluster in the bucket. They share their packages.
 pub const CLUSTER_BACKUPS_KEPT: usize = 7;
 /// Entries in the audit log: several months of a small company.
 pub const CHANGES_MAX: usize = 5_000;

@@ -7,7 +7,7 @@
 //! database costs a few queries, and neither a file nor a log entry.
 
 mod chain;
-mod index;
+pub(super) mod index;
 pub(super) mod recovery;
 
 use std::io;

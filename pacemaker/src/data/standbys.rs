@@ -211,7 +211,16 @@ impl Duty for Rescues {
                 copy: TEMPORARY_COPY,
             };
             let number = number.to_string();
-            let [send, receive] = ["send", "receive"].map(|task| [task, "--keep", &number]);
+            // A heart that is too old for `--also` refuses it, so nothing is forgotten until it is upgraded.
+            let earlier = replica.read(|state| state.files_left_on(application, from));
+            let earlier: Vec<String> = earlier
+                .iter()
+                .map(|number| format!("--also={number}"))
+                .collect();
+            let [send, receive] = ["send", "receive"].map(|task| {
+                let arguments = [task, "--keep", &number].into_iter();
+                Vec::from_iter(arguments.chain(earlier.iter().map(String::as_str)))
+            });
             let reports = runner
                 .stream_files(ends, [&send, &receive], AT_ONCE)
                 .await?;

@@ -16,7 +16,7 @@ use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
 use crate::auth::sealing::Sealer;
-use crate::data::backups::bucket::{SECRET, SHORT_TIMEOUT, Store};
+use crate::data::bucket::{SECRET, SHORT_TIMEOUT, Store};
 use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};

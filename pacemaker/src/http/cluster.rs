@@ -112,7 +112,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         problems.extend(state.problems_of_data());
         // `pm dev` has no authority, and nobody expects it to survive its machine.
         if api.authority.is_some() {
-            problems.extend(state.copy_problems());
+            problems.extend(state.copy_problems(wall_clock()));
         }
         problems.extend(state.problems_of_standbys());
         problems.extend(state.problems_of_file_standbys(api.replica.now()));

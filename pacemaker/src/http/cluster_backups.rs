@@ -8,12 +8,13 @@ use axum::extract::State;
 use axum::routing::get;
 use common::api::NoQuery;
 use common::api::cluster_backups::{
-    CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
+    ACCEPT_RISK, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
+    RiskRequest,
 };
 use common::api::sessions::PASSWORD_MIN_CHARACTERS;
 use common::secret::Secret;
 use pacemaker_core::command::{
-    Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload,
+    AcceptRisk, Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload,
 };
 use pacemaker_core::records::cluster::LockedKey;
 
@@ -31,6 +32,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&LIST, list),
         typed(&CREATE, request_backup),
         typed(&END_SCHEDULE, end_schedule),
+        typed(&ACCEPT_RISK, accept_risk),
     ]
 }
 
@@ -49,27 +51,39 @@ async fn download(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Body
     let record = record.with_key(random_key().unwrap_or_default());
     api.propose(record.with_author(caller.author())).await?;
     let key = AuthorityKey::Plain(Secret::new(writer.authority.key_pem()));
-    let bytes = writer.write(key, Arc::default()).await;
+    let bytes = writer.whole(key).await;
     let bytes = bytes.map_err(|error| Failure::internal("copying the state", &error))?;
     Ok(Body::from_stream(futures_util::StreamExt::fuse(bytes)))
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
-    Ok(api.read(pacemaker_core::State::cluster_backups_view))
+    let mut view = api.read(pacemaker_core::State::cluster_backups_view);
+    if api.backup_writer().is_none() {
+        view.copies.clear();
+    }
+    Ok(view)
 }
 
 async fn request_backup(
     api: Arc<Api>,
     call: Call<(), NoQuery, ClusterBackupRequest>,
 ) -> ApiResult<()> {
-    let ClusterBackupRequest { passphrase, every } = call.body;
+    let ClusterBackupRequest {
+        passphrase,
+        every,
+        with_services,
+    } = call.body;
     let authority = writer(&api)?.authority;
     let key = match passphrase {
         Some(passphrase) => Some(lock_key(authority, passphrase).await?),
         None => None,
     };
     // The salt differs if the request is repeated.
-    let command = Command::OrderClusterBackup(OrderClusterBackup { key, every });
+    let command = Command::OrderClusterBackup(OrderClusterBackup {
+        key,
+        every,
+        with_services,
+    });
     api.propose(call.key.without_key().once(command))
         .await
         .map(drop)
@@ -87,5 +101,11 @@ async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<Lo
 
 async fn end_schedule(api: Arc<Api>, call: Call) -> ApiResult<()> {
     let command = Command::EndClusterBackups(EndClusterBackups {});
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn accept_risk(api: Arc<Api>, call: Call<(), NoQuery, RiskRequest>) -> ApiResult<()> {
+    let RiskRequest { is_accepted } = call.body;
+    let command = Command::AcceptRisk(AcceptRisk { is_accepted });
     api.propose(call.key.once(command)).await.map(drop)
 }

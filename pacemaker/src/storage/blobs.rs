@@ -46,7 +46,7 @@ use crate::consensus::peer_requests::Pacemakers;
 use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::Metrics;
 use crate::raft::Proposer;
-pub(crate) use immutable::{Incoming, ReceiveError, UploadProgress};
+pub(crate) use immutable::{Incoming, PinGuard, ReceiveError, UploadProgress};
 
 /// The time between two searches for files to delete.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60);

@@ -47,6 +47,19 @@ pub(crate) fn run(
             if selector.keep.is_none() {
                 parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
             }
+            let earlier = paths.iter().flat_map(|path| {
+                selector
+                    .also
+                    .iter()
+                    .map(|number| replaced_name(path, *number))
+            });
+            let earlier = earlier.filter_map(|name| {
+                Some(Part {
+                    directory: replaced.parent()?.to_owned(),
+                    name,
+                })
+            });
+            parts.extend(earlier.filter(|part| part.path().exists()));
             if task == ClientTask::Send {
                 moment::send_move(parts, &root, input, output).map_err(copy_error)?;
             } else {
@@ -62,10 +75,10 @@ pub(crate) fn run(
     }
     let copy = StoredCopy::open(&root).map_err(copy_error)?;
     if number != TEMPORARY_COPY {
-        return receive(task, &copy, paths, selector.keep);
+        return receive(task, &copy, paths, selector);
     }
     copy.clear().map_err(copy_error)?;
-    let received = receive(task, &copy, paths, selector.keep);
+    let received = receive(task, &copy, paths, selector);
     // Runs even after a failure.
     let cleared = copy.clear().map_err(copy_error);
     received.and(cleared)
@@ -86,11 +99,19 @@ fn replaced_parts(replaced: &Path) -> io::Result<Vec<Part>> {
     Ok(parts)
 }
 
+/// The name in a copy of the files that are kept under a number next to a directory.
+fn replaced_name(directory: &Path, number: u64) -> PathBuf {
+    Path::new(".")
+        .join(REPLACED_FILES)
+        .join(directory.file_name().unwrap_or_default())
+        .join(number.to_string())
+}
+
 fn receive(
     task: ClientTask,
     copy: &StoredCopy,
     paths: &[PathBuf],
-    keep: Option<u64>,
+    selector: &DataSelector,
 ) -> Result<(), ToolError> {
     // Parts of the copy may have moved to the live directories already.
     if copy.has_tree() {
@@ -107,9 +128,9 @@ fn receive(
             .receive(io::stdin().lock(), io::stdout())
             .map_err(copy_error)?,
     }
-    match (task, keep) {
+    match (task, selector.keep) {
         (ClientTask::ReceiveRound, _) => Ok(()),
-        (_, Some(number)) => set_aside(copy, paths, number),
+        (_, Some(number)) => set_aside(copy, paths, number, &selector.also),
         (_, None) => install(copy, paths),
     }
     .map_err(replace_error)
@@ -148,8 +169,9 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
     sync(&rest)
 }
 
-/// Keeps a copy next to the live directories, under a number. The leader reads their sizes from the last line.
-fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64) -> io::Result<()> {
+/// Keeps a copy next to the live directories, under a number, and the `earlier` files under theirs. The leader reads
+/// the sizes from the last line.
+fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64, earlier: &[u64]) -> io::Result<()> {
     let (tree, mut sizes) = (
         copy.tree()?.ok_or(io::ErrorKind::NotFound)?,
         BTreeMap::new(),
@@ -159,6 +181,12 @@ fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64) -> io::Result<()
         let kept = files.replaced_path(number);
         if !kept.exists() {
             force_rename(&tree.join(name), &kept)?;
+        }
+        for number in earlier.iter().filter(|number| !files.has(**number)) {
+            let arrived = tree.join(replaced_name(path, *number));
+            if arrived.exists() {
+                force_rename(&arrived, &files.replaced_path(*number))?;
+            }
         }
         let service = service_of_directory(&name.to_string_lossy()).to_owned();
         sizes.insert(service, host::directory_size(&kept));

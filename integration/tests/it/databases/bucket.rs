@@ -37,10 +37,13 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
     tokio::spawn(async move {
         while let Ok((visitor, _)) = listener.accept().await {
             let service = service.clone();
-            // A bucket that is called `versioned` responds like one that keeps versions.
+            // A bucket that is called `versioned` responds like one that keeps versions, and `like-r2` only to writes.
             let service = hyper::service::service_fn(
                 move |request: hyper::Request<hyper::body::Incoming>| {
-                    let version = if request.uri().path().starts_with("/versioned/") {
+                    let path = request.uri().path();
+                    let is_r2_write =
+                        path.starts_with("/like-r2/") && request.method() == hyper::Method::PUT;
+                    let version = if path.starts_with("/versioned/") || is_r2_write {
                         "4"
                     } else {
                         "null"
@@ -132,7 +135,13 @@ async fn only_backups_that_the_cluster_discarded_are_deleted_from_a_bucket() -> 
     let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
     fs::create_dir(root.join("versioned"))?;
-    for (url, keeps_versions) in [("s3://versioned", true), (address[0], false)] {
+    // X16
+    fs::create_dir(root.join("like-r2"))?;
+    for (url, keeps_versions) in [
+        ("s3://versioned", true),
+        ("s3://like-r2", false),
+        (address[0], false),
+    ] {
         let output = store(&dev, [url, address[1]], SECRET)
             .await?
             .success()?

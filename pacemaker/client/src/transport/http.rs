@@ -16,6 +16,8 @@ use crate::transport::configuration;
 const LOCAL_API: &str = "paasmaker.localhost";
 /// How long connecting may take; the nodes of a cluster are close to each other.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a user with a single endpoint: there is no other to try, and a mobile connection may be that slow.
+const ONLY_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection between nodes is closed if sent data is not acknowledged for this long. Linux includes the time in
 /// which the receiving process reads nothing, and a slow disk may delay an upload for seconds. Reports detect a dead
 /// machine sooner.
@@ -45,7 +47,7 @@ pub(crate) struct NodeConnections {
 impl Http {
     /// Without TLS, or with the system's authorities.
     pub(crate) fn plain(endpoints: &[String]) -> Result<Self, Error> {
-        let mut builder = settings(USER_TCP_TIMEOUT);
+        let mut builder = user_settings(endpoints);
         if endpoints
             .iter()
             .all(|endpoint| endpoint.starts_with("http://"))
@@ -57,8 +59,8 @@ impl Http {
     }
 
     /// Trusts one authority, and presents no certificate.
-    pub(crate) fn pinned(authority: &str) -> Result<Self, Error> {
-        anonymous_pool(authority).map(Self::Fixed)
+    pub(crate) fn pinned(endpoints: &[String], authority: &str) -> Result<Self, Error> {
+        build(trusting(user_settings(endpoints), authority)?).map(Self::Fixed)
     }
 
     /// Presents a node's certificate.
@@ -98,9 +100,22 @@ impl Http {
 
 /// A pool that trusts one authority and presents no certificate.
 pub(crate) fn anonymous_pool(authority: &str) -> Result<reqwest::Client, Error> {
+    build(trusting(settings(USER_TCP_TIMEOUT), authority)?)
+}
+
+fn trusting(builder: ClientBuilder, authority: &str) -> Result<ClientBuilder, Error> {
     let config = tls::pinned_config(authority)
         .map_err(|error| configuration("the authority's certificate", error))?;
-    build(settings(USER_TCP_TIMEOUT).tls_backend_preconfigured(config))
+    Ok(builder.tls_backend_preconfigured(config))
+}
+
+fn user_settings(endpoints: &[String]) -> ClientBuilder {
+    let timeout = if endpoints.len() == 1 {
+        ONLY_CONNECT_TIMEOUT
+    } else {
+        CONNECT_TIMEOUT
+    };
+    settings(USER_TCP_TIMEOUT).connect_timeout(timeout)
 }
 
 /// A pool between nodes that presents a certificate.

@@ -130,7 +130,7 @@ impl State {
     }
 
     /// The best node for an application's files, wherever they are now.
-    pub(super) fn new_node_for(&self, application: &Application) -> Option<NodeId> {
+    pub(crate) fn new_node_for(&self, application: &Application) -> Option<NodeId> {
         let mut versions = application.versions.values();
         let mut version = versions
             .rfind(|version| version.directories().next().is_some())?

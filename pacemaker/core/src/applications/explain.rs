@@ -34,6 +34,7 @@ impl State {
         });
         let mut lines = vec![format!("state: {}", self.condition(application))];
         lines.extend(lost);
+        lines.extend(self.describe_dead_databases(application));
         lines.extend(self.describe_expiry(application));
         lines.extend(self.describe_routing(application));
         lines.extend(self.describe_closed_ports(application, reports));

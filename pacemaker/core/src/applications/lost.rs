@@ -316,11 +316,14 @@ impl Transition<'_> {
                 owner.rename_directory(&name, number);
             }
         }
+        if self.state.supports(Feature::SetAsideCopies) {
+            self.update_set_aside(id, |kept| kept.retain(Backup::outlives_live_data));
+        }
         if let Some(known) = self.application(application)
             && let Some(backups) = known.backups.get_mut(service)
         {
             // The data that earlier restores replaced is on the lost machine.
-            backups.kept.retain(Backup::is_stored);
+            backups.kept.retain(Backup::outlives_live_data);
             backups.discarded.clear();
         }
         // Release commands run again: an empty database needs its tables, and an old backup may lack some.

@@ -137,8 +137,12 @@ impl State {
             service: service.clone(),
             // Data that a restore replaced is on the same machine.
             backup: backups.and_then(|backups| {
-                let mut views = backups.views().into_iter();
-                views.find(|backup| backup.expires.is_none())
+                Some(
+                    backups
+                        .by_preference()
+                        .find(|backup| backup.expires.is_none())?
+                        .view(),
+                )
             }),
         })
     }

@@ -232,7 +232,10 @@ impl State {
                     let other = self.applications.get(&origin.application)?;
                     (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())
                 }),
-                backups: backups.map(Backups::views).unwrap_or_default(),
+                backups: self.backup_views(application, &service.name),
+                earlier_files: server
+                    .map(|server| self.earlier_files(server))
+                    .unwrap_or_default(),
                 plan: self.schedule_of(application, &service.name),
                 tests: backups.map(Backups::test_views).unwrap_or_default(),
                 under_way: backups

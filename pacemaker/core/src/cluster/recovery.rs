@@ -72,10 +72,9 @@ impl State {
     ) -> Result<Outcome, Rejection> {
         check_description(description)?;
         let mut change = Transition::new(self, context);
-        let outcome = change.insert_node(description, None)?;
+        let (outcome, now) = (change.insert_node(description, None)?, change.now());
         change.finish();
-        // This backup was the answer to that order.
-        self.cluster_backups.order = None;
+        self.resume_cluster_backups(now);
         Ok(outcome)
     }
 }

@@ -1,29 +1,27 @@
-//! The copies of a service's data: where they are, how old, and whether they are proven.
+//! The copies of services, of data that was set aside, and of the cluster's state: where they are, and how old.
 //!
-//! Every view and every recovery asks [`State::copies_of`]. `data_risks` turns the answer into advice.
+//! Every view and every recovery asks [`State::copies_of`]. `risks` turns the answer into advice.
 
 use std::cmp::Reverse;
 
 use common::api::backups::BackupReason;
 use common::api::data_copies::{CopyKind, DataCopy};
+use common::api::services::{BackupView, EarlierFiles};
 use common::assignment::PackageReference;
 use common::id::{NodeId, ServiceName};
 use common::node::Role;
 use common::protocol::Feature;
 
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupLocation};
+use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::Rejection;
 use crate::records::replication::Replication;
 use crate::state::State;
 
 impl State {
     /// The current copies, and then those that can be restored: the newest first, and one that failed its test last.
-    pub(crate) fn copies_of(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Vec<DataCopy> {
+    #[must_use]
+    pub fn copies_of(&self, application: &Application, service: &ServiceName) -> Vec<DataCopy> {
         if self.check_backed_up(application, service).is_err() {
             return Vec::new();
         }
@@ -120,28 +118,100 @@ impl State {
             .collect()
     }
 
-    /// A copy that needs all these files.
-    fn stored_copy(&self, kind: CopyKind, files: &[Backup]) -> DataCopy {
-        let mut nodes = Vec::new();
-        if files
-            .iter()
-            .any(|file| file.place == BackupLocation::Pacemakers)
-        {
-            nodes.extend(
-                self.nodes
-                    .values()
-                    .filter(|node| node.has_role(Role::Pacemaker))
-                    .map(|node| node.node.id),
-            );
-        }
+    /// The copies of the cluster's state: the live one, and the newest backup.
+    pub(crate) fn copies_of_cluster(&self) -> Vec<DataCopy> {
+        let backup = self.cluster_backups.kept.last().map(|backup| DataCopy {
+            at: Some(backup.at),
+            ..copy(CopyKind::Backup, "in the bucket".to_owned(), Vec::new())
+        });
+        [self.on_pacemakers(CopyKind::Live)]
+            .into_iter()
+            .chain(backup)
+            .collect()
+    }
+
+    /// The backups of a service with their places, in the order of preference. Those of a lost machine are left out.
+    pub(crate) fn backup_views(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+    ) -> Vec<BackupView> {
+        let backups = application
+            .backups
+            .get(service)
+            .into_iter()
+            .flat_map(Backups::by_preference);
+        let views = backups.filter_map(|backup| {
+            let location = match (backup.left_on, self.node_of_data(application.id, service)) {
+                _ if backup.is_stored() => {
+                    self.stored_copy(CopyKind::Backup, std::slice::from_ref(backup))
+                        .location
+                }
+                (Some(node), _) => format!("on node {node}, which is away"),
+                _ if self.lost_directory(application, service).is_some() => return None,
+                (None, Some((node, _))) => format!("on node {node}"),
+                (None, None) => "on its server".to_owned(),
+            };
+            Some(BackupView {
+                location: Some(location),
+                ..backup.view()
+            })
+        });
+        views.collect()
+    }
+
+    /// The files that a managed server had before takeovers.
+    pub(crate) fn earlier_files(&self, server: &Application) -> Vec<EarlierFiles> {
+        let all = server.backups.iter().flat_map(|(directory, backups)| {
+            self.backup_views(server, directory)
+                .into_iter()
+                .map(move |backup| {
+                    let (typed, number) = (self.typed(server.id), backup.number);
+                    let is_here = backups
+                        .kept
+                        .iter()
+                        .any(|kept| kept.number == number && kept.left_on.is_none());
+                    let command = is_here.then(|| {
+                        format!("pm service restore {typed} {directory} --backup {number}")
+                    });
+                    EarlierFiles { backup, command }
+                })
+        });
+        all.collect()
+    }
+
+    fn on_pacemakers(&self, kind: CopyKind) -> DataCopy {
+        let pacemakers = self
+            .nodes
+            .values()
+            .filter(|node| node.has_role(Role::Pacemaker));
+        let nodes: Vec<NodeId> = pacemakers.map(|node| node.node.id).collect();
         let location = match nodes[..] {
-            [] => "in the bucket".to_owned(),
             [node] => format!("on node {node}"),
             _ => "on the pacemakers".to_owned(),
         };
+        copy(kind, location, nodes)
+    }
+
+    /// A copy that needs all these files. The cluster's backup has those that pacemakers kept at its time.
+    fn stored_copy(&self, kind: CopyKind, files: &[Backup]) -> DataCopy {
+        let cluster = self
+            .cluster_backups
+            .kept
+            .last()
+            .filter(|backup| backup.missing == 0 && backup.fault.is_none());
+        let is_outside = |file: &Backup| {
+            file.place != BackupLocation::Pacemakers
+                || cluster.is_some_and(|cluster| file.at <= cluster.at)
+        };
+        let place = if files.iter().all(is_outside) {
+            copy(kind, "in the bucket".to_owned(), Vec::new())
+        } else {
+            self.on_pacemakers(kind)
+        };
         DataCopy {
             at: files.last().map(Backup::data_time),
-            ..copy(kind, location, nodes)
+            ..place
         }
     }
 }

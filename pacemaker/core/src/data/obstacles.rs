@@ -1,5 +1,6 @@
 //! What a backup, a restore or a move is waiting for. The leader waits for the same that `pm why` reports.
 
+use common::api::conditions::Condition;
 use common::id::{JobId, ServiceName};
 
 use super::backups::DueBackup;
@@ -49,12 +50,52 @@ impl State {
         let (application, service) = self.owning_service(application, service)?;
         let advice = self.takeover_advice(owner).unwrap_or_else(|| {
             let typed = self.typed(application.id);
-            format!("run `pm node remove {node}` and then `pm service restore {typed} {service}`")
+            let has_copy = self.copies_of(application, service).iter().any(|copy| copy.is_stored() && copy.survives(node));
+            let empty = if has_copy { "`" } else { " --empty`, because it has no backup" };
+            let add = self.new_node_for(owner).map_or("add a machine that can run it, ", |_| "");
+            format!("{add}run `pm node remove {node}` and then `pm service restore {typed} {service}{empty}")
         });
         Some(format!(
             "the data of `{service}` is on {}, which does not respond: start that machine, or if it is lost for good, {advice}",
             self.describe_node(node),
         ))
+    }
+
+    /// The databases of an application's current version whose managed server is down, each with that server.
+    pub(crate) fn dead_databases<'a>(
+        &'a self,
+        application: &'a Application,
+    ) -> impl Iterator<Item = (&'a ServiceName, &'a Application)> {
+        let services = application
+            .current_version()
+            .into_iter()
+            .flat_map(|version| &version.spec.services);
+        services.filter_map(|service| {
+            let server = match application.borrowed.get(&service.name) {
+                Some(origin) => self.server_of(origin.application, &origin.service),
+                None => self.server_of(application.id, &service.name),
+            }?;
+            (self.condition(server).state == Condition::Down).then_some((&service.name, server))
+        })
+    }
+
+    /// One line for each of them: the cause, and the commands that help.
+    pub(crate) fn describe_dead_databases(&self, application: &Application) -> Vec<String> {
+        let lines = self
+            .dead_databases(application)
+            .filter(|(_, server)| server.lost.is_empty())
+            .map(|(service, server)| {
+                let machine = server
+                    .directory_names()
+                    .find_map(|directory| self.silent_machine(server, directory));
+                machine.unwrap_or_else(|| {
+                    format!(
+                        "the server of `{service}` is not running: `pm why {}` has the reason",
+                        self.typed(server.id)
+                    )
+                })
+            });
+        lines.collect()
     }
 
     fn describe_data_job(&self, job: &DataJob) -> String {

@@ -5,14 +5,20 @@ use std::collections::BTreeMap;
 use common::api::data_copies::{CopyKind, DataCopy};
 use common::id::{NodeId, ServiceName};
 use common::node::Role;
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
 
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::state::State;
 use crate::text::truncate;
 
-/// The way to get backups off the machines.
-const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, and `pm cluster backup --every 1d` the cluster's own";
+/// The way to get all backups off the machines.
+const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, including the cluster's own";
+/// The same for a cluster that has a bucket.
+const BACK_UP_CLUSTER: &str = "`pm cluster backup --every 1d` backs it up";
+/// The age at which a backup of the cluster no longer protects it, unless its schedule is slower.
+const CLUSTER_BACKUP_AGE_MAX: Span = Span::seconds(2 * 24 * 3_600);
 
 /// The consequence of losing the machine that has a service's data.
 pub(crate) struct DataRisk {
@@ -57,6 +63,9 @@ impl State {
                 )),
             });
         };
+        if self.only_node_of_state() == Some(node) {
+            return self.risk_on_last_pacemaker(node, others);
+        }
         if fallback.kind == CopyKind::Standby {
             let cost = format!(
                 "If node {node} is lost, so are the changes since {}: `pm service takeover {typed} {service}` continues with the standby.",
@@ -69,6 +78,14 @@ impl State {
             fallback.at?,
             fallback.name()
         );
+        let cost = match self.copies_of_cluster().first()?.nodes[..] {
+            [first, second] if first == node || second == node => {
+                format!(
+                    "{cost} If the other pacemaker only stands by, run `pm cluster recover` there first."
+                )
+            }
+            _ => cost,
+        };
         let (owner, _) = self.owner_of_files(application, service).ok()?;
         let has_standby = self.standby_view(owner).is_some();
         let advice = (!has_standby)
@@ -76,10 +93,99 @@ impl State {
         Some(DataRisk { cost, advice })
     }
 
+    /// The risk to data on the only pacemaker. Every command but `pm up --restore` would need that machine.
+    fn risk_on_last_pacemaker(&self, node: NodeId, copies: &[DataCopy]) -> Option<DataRisk> {
+        let stored = copies
+            .iter()
+            .find(|copy| copy.is_stored() && copy.survives(node));
+        Some(match stored {
+            Some(copy) if self.cluster_backup_time().is_some() => DataRisk {
+                cost: format!(
+                    "If node {node} is lost, so are the changes since {}: `pm up root@NEW --restore FILE` brings back the cluster, and the rest from {}.",
+                    copy.at?,
+                    copy.name()
+                ),
+                advice: None,
+            },
+            _ => DataRisk {
+                cost: format!(
+                    "Node {node} is the only pacemaker, and without a backup of the cluster, no command could bring the data back."
+                ),
+                advice: Some(format!("{}.", self.cluster_backup_advice())),
+            },
+        })
+    }
+
+    /// The node that has the only live copy of the cluster's state.
+    fn only_node_of_state(&self) -> Option<NodeId> {
+        match self.copies_of_cluster().first()?.nodes[..] {
+            [node] => Some(node),
+            _ => None,
+        }
+    }
+
+    fn cluster_backup_time(&self) -> Option<Timestamp> {
+        self.copies_of_cluster().iter().find_map(|copy| copy.at)
+    }
+
+    fn cluster_backup_advice(&self) -> &'static str {
+        self.buckets
+            .current
+            .map_or(USE_A_BUCKET, |_| BACK_UP_CLUSTER)
+    }
+
+    /// The cost of losing a node for the cluster's state; none if another node has that too.
+    pub(crate) fn risk_of_state(&self, node: NodeId) -> Option<String> {
+        self.only_node_of_state().filter(|only| *only == node)?;
+        let state = format!(
+            "The cluster's state, with its code, settings, secrets and users, is only on node {node}"
+        );
+        Some(match self.cluster_backup_time() {
+            Some(at) => format!(
+                "{state}, and its last backup is from {at}: `pm up root@NEW --restore FILE` brings that back."
+            ),
+            None => format!(
+                "{state}, and has no backup. {}.",
+                self.cluster_backup_advice()
+            ),
+        })
+    }
+
+    /// Everything that the loss of one machine would destroy, unless an administrator has accepted that.
+    #[must_use]
+    pub fn copy_problems(&self, now: Timestamp) -> Vec<String> {
+        if self.cluster_backups.is_risk_accepted {
+            return Vec::new();
+        }
+        let mut problems = self.problems_of_services_on_one_node();
+        problems.extend(self.problem_of_state(now));
+        if let Some(last) = problems.last_mut()
+            && self.supports(Feature::CompleteClusterBackups)
+        {
+            last.push_str(" To do without, run `pm cluster backup --accept-risk`.");
+        }
+        problems
+    }
+
+    fn problem_of_state(&self, now: Timestamp) -> Option<String> {
+        let node = self.only_node_of_state()?;
+        let Some(at) = self.cluster_backup_time() else {
+            return self.risk_of_state(node);
+        };
+        let every = self.cluster_backups.every.unwrap_or(Span(0));
+        let age_max = CLUSTER_BACKUP_AGE_MAX.max(Span(every.0.saturating_mul(2)));
+        (now.since(at) > age_max).then(|| {
+            format!(
+                "The changes to the cluster since {at} are only on node {node}. {}.",
+                self.cluster_backup_advice()
+            )
+        })
+    }
+
     /// The services whose backups are all on the machine that has their data. One without backups is new, or its users
     /// want none.
     #[must_use]
-    pub fn copy_problems(&self) -> Vec<String> {
+    fn problems_of_services_on_one_node(&self) -> Vec<String> {
         let mut by_remedy: BTreeMap<(NodeId, String), Vec<String>> = BTreeMap::new();
         for (application, service, _) in self.all_backups() {
             if let [live, others @ ..] = &self.copies_of(application, service)[..]

@@ -77,11 +77,7 @@ impl State {
         if wanted.clone().next().is_none() {
             view(
                 Condition::Stopped,
-                if application.stopped.is_some() {
-                    ""
-                } else {
-                    "it is scaled to 0"
-                },
+                application.stopped.map_or("it is scaled to 0", |_| ""),
             )
         } else if application.rules.maintenance.is_some() {
             view(Condition::InMaintenance, "")
@@ -94,6 +90,11 @@ impl State {
                     &format!("no instance of `{}` is running", down.name),
                 )
             }
+        } else if let Some((database, _)) = self.dead_databases(application).next() {
+            view(
+                Condition::FailingRequests,
+                &format!("its database `{database}` is down"),
+            )
         } else if let Some(trouble) = &application.trouble {
             trouble.clone()
         } else if let Some(reason) = unhealthy {

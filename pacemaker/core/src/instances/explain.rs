@@ -210,9 +210,8 @@ impl State {
             {
                 return Some(advice);
             }
-            return Some(format!(
-                "{name} is silent: if it does not come back, restart its agent, or add a node"
-            ));
+            // If its replacement has no node, the lines of its type say what each one lacks.
+            return Some(format!("{name} is silent"));
         }
         let Some(report) = reports.hearts.get(&instance.node) else {
             return Some(format!("{name} has not reported to this leader yet"));

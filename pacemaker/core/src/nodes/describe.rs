@@ -152,6 +152,7 @@ impl Transition<'_> {
         *counter = counter.saturating_add(1);
         let id = NodeId(*counter);
         let record = NodeRecord {
+            silent_since: None,
             node: Node {
                 id,
                 description: description.clone(),

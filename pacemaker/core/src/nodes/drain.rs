@@ -159,6 +159,19 @@ impl State {
                 "node {id} ({name}) still has {live} instances: {advice}"
             ));
         }
+        let awaits_rescue = self
+            .applications
+            .values()
+            .find(|owner| owner.file_standby.former.contains_key(&id));
+        if let Some(owner) = awaits_rescue
+            && !self.is_silent(id)
+            && self.supports(Feature::SetAsideCopies)
+        {
+            return busy(format!(
+                "node {id} ({name}) still has the data of `{}` from before a takeover: wait until that is kept as a backup, or switch the machine off to give it up",
+                owner.name
+            ));
+        }
         let mut jobs = node.builds.iter().filter_map(|job| self.jobs.get(job));
         let is_silent = node.silent.contains(&Role::Heart);
         let runs_once =

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::id::{InstanceId, NodeId};
 use common::node::{NodeState, Role};
+use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
 use crate::action::Action;
@@ -82,7 +83,16 @@ impl SilenceTracker {
                 new_plan.busy_nodes.insert(id);
                 let applications = instances_applications(new_plan.state, node);
                 new_plan.busy_applications.extend(applications);
-                new_plan.add(Action::MarkSilent { node: id, role });
+                let is_dated =
+                    role == Role::Heart && new_plan.state.supports(Feature::SetAsideCopies);
+                let reported = is_dated
+                    .then(|| last_report(new_plan.reports, id, role))
+                    .flatten();
+                new_plan.add(Action::MarkSilent {
+                    node: id,
+                    role,
+                    reported,
+                });
             } else if last_report(new_plan.reports, id, role)
                 .is_some_and(|at| new_plan.now < at.after(ttl))
             {
@@ -125,7 +135,12 @@ impl SilenceTracker {
 
 impl Transition<'_> {
     /// Marks a role as silent. The instances of a silent heart are lost.
-    pub(crate) fn mark_silent(&mut self, id: NodeId, role: Role) -> Result<(), Rejection> {
+    pub(crate) fn mark_silent(
+        &mut self,
+        id: NodeId,
+        role: Role,
+        reported: Option<Timestamp>,
+    ) -> Result<(), Rejection> {
         let Some(node) = self.state.nodes.get(&id) else {
             return Err(stale(format!("there is no node {id}")));
         };
@@ -138,6 +153,9 @@ impl Transition<'_> {
             }
         }
         if let Some(node) = self.node(id) {
+            if role == Role::Heart {
+                node.silent_since = reported;
+            }
             node.silent.insert(role);
             refresh(node);
         }

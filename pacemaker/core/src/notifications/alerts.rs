@@ -146,6 +146,14 @@ impl State {
                 &problem,
             )
         }));
+        alerts.extend(self.problem_of_cluster_backups().map(|problem| {
+            Alert::new(
+                Scope::Cluster,
+                "cluster-backup".to_owned(),
+                "The backup of the cluster failed",
+                &problem,
+            )
+        }));
         alerts.extend(self.refused_certificate());
         alerts.extend(
             self.expiring_certificates(now)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::api::backups::{BackupReason, BackupSet, FileConsistency, TestRestore};
 use common::api::services::{BackupPlan, EndedOrder};
 use common::assignment::PackageReference;
-use common::id::{ApplicationName, PluginName, ServiceName, WorkspaceId};
+use common::id::{ApplicationName, NodeId, PluginName, ServiceName, WorkspaceId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -86,6 +86,9 @@ pub struct Backup {
     /// The set that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<BackupSet>,
+    /// The former primary on which it stayed at a takeover, until that machine is back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_on: Option<NodeId>,
 }
 
 /// When and how the data of a backup was read.
@@ -95,6 +98,17 @@ pub struct BackupReadInfo {
     pub began: Timestamp,
     /// Only for a directory.
     pub consistency: Option<FileConsistency>,
+}
+
+impl BackupReadInfo {
+    /// The record of data from this time, which was not read by a backup.
+    #[must_use]
+    pub fn dated(began: Timestamp) -> Box<Self> {
+        Box::new(Self {
+            began,
+            consistency: None,
+        })
+    }
 }
 
 impl Backup {
@@ -127,7 +141,14 @@ impl Backup {
             copy: None,
             reading: None,
             set: None,
+            left_on: None,
         }
+    }
+
+    /// True if it is somewhere else than the live data of its service.
+    #[must_use]
+    pub fn outlives_live_data(&self) -> bool {
+        self.is_stored() || self.left_on.is_some()
     }
 
     /// True if it was written to a file, and so outlives the machine of its service.

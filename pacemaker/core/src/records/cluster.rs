@@ -99,6 +99,15 @@ pub struct ClusterBackups {
     pub failure: Option<(Timestamp, String)>,
     /// The backups, oldest first.
     pub kept: Vec<ClusterBackup>,
+    /// The time before which the schedule rests, because the cluster was restored and its data may not be back yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<Timestamp>,
+    /// True if the services are backed up first for the last order.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_services: bool,
+    /// True if an administrator has accepted that the loss of one machine may cost everything.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_risk_accepted: bool,
 }
 
 /// A key that only a passphrase opens.
@@ -123,9 +132,19 @@ pub struct ClusterBackup {
     pub size: u64,
     /// The number of packages that it lacks.
     pub missing: usize,
+    /// The reason why it failed its check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
 }
 
 impl ClusterBackups {
+    /// True if the backup that is due includes the services. Only an order can leave them to its author, and not
+    /// after a failure, which it would hide.
+    #[must_use]
+    pub const fn includes_services(&self) -> bool {
+        self.order.is_none() || self.has_services || self.every.is_some() && self.failure.is_some()
+    }
+
     /// True if no backup was ever ordered.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -18,6 +18,9 @@ pub struct NodeRecord {
     pub registered: Timestamp,
     /// Its reporting roles that have been silent for longer than the TTL.
     pub silent: BTreeSet<Role>,
+    /// The last report of its heart before that was last marked as silent, if the leader of that time had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_since: Option<Timestamp>,
     /// The last change to its assignment.
     pub assignment_generation: Generation,
     /// Every instance that is placed here, assigned or not yet forgotten.

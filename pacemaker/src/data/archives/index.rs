@@ -6,12 +6,15 @@
 use std::io;
 
 use common::protocol::Feature;
+use pacemaker_core::State;
 use pacemaker_core::data::ArchiveEvent;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::archives::Chain;
 
 use super::chain::ServiceKey;
+use crate::auth::sealing::Sealer;
 use crate::data::BackupRunner;
+use crate::data::bucket::Store;
 
 /// The name under which an index is sealed.
 const INDEX: &str = "PM_ARCHIVE";
@@ -22,13 +25,7 @@ impl BackupRunner {
         let Some((bucket, object)) = self.index_object(key) else {
             return Ok(());
         };
-        let Some(sealed) = self.open(bucket)?.text(&object).await? else {
-            return Ok(());
-        };
-        let text = self.context.sealer.open(INDEX, &sealed).map_err(|_| {
-            io::Error::other(format!("`{object}` in the bucket is damaged: delete it"))
-        })?;
-        let mut chains: Vec<Chain> = serde_json::from_str(&text)?;
+        let mut chains = read_chains(&self.open(bucket)?, &self.context.sealer, &object).await?;
         self.context.read(|state| {
             chains.retain(|chain| {
                 chain
@@ -73,19 +70,38 @@ impl BackupRunner {
         Ok(())
     }
 
-    /// The bucket and the name. A new service with the same name has another server, and so another index.
-    fn index_object(&self, (application, service): &ServiceKey) -> Option<(u32, String)> {
-        self.context.read(|state| {
-            let server = state
-                .applications()
-                .get(application)?
-                .servers
-                .get(service)?;
-            let bucket = state
-                .buckets()
-                .current
-                .filter(|_| state.supports(Feature::ArchiveIndex))?;
-            Some((bucket, format!("archives/{}/{server}", state.cluster_id())))
-        })
+    fn index_object(&self, key: &ServiceKey) -> Option<(u32, String)> {
+        self.context.read(|state| index_object(state, key))
     }
+}
+
+/// The bucket and the name of an index. A new service with the same name has another server, and so another index.
+pub(in crate::data) fn index_object(
+    state: &State,
+    (application, service): &ServiceKey,
+) -> Option<(u32, String)> {
+    let server = state
+        .applications()
+        .get(application)?
+        .servers
+        .get(service)?;
+    let bucket = state.buckets().current?;
+    state
+        .supports(Feature::ArchiveIndex)
+        .then(|| (bucket, format!("archives/{}/{server}", state.cluster_id())))
+}
+
+/// The chains that an index lists; none if it does not exist.
+pub(in crate::data) async fn read_chains(
+    store: &Store,
+    sealer: &Sealer,
+    object: &str,
+) -> io::Result<Vec<Chain>> {
+    let Some(sealed) = store.text(object).await? else {
+        return Ok(Vec::new());
+    };
+    let text = sealer
+        .open(INDEX, &sealed)
+        .map_err(|_| io::Error::other(format!("`{object}` in the bucket is damaged: delete it")))?;
+    Ok(serde_json::from_str(&text)?)
 }

@@ -6,13 +6,19 @@
 //! packages/DIGEST     code, and the backups of services that pacemakers keep
 //! missing.json        the packages that no pacemaker had; as the last file, it shows that the archive is complete
 //! ```
-//! `write` creates one on a running pacemaker, `schedule` puts them into the bucket, and `read` checks and restores
-//! one. The authority's key opens every secret in the state, so in a bucket it is locked with a passphrase.
+//! In the bucket, an archive has no packages, which are objects next to it that all backups share. Its `cluster.json`
+//! lists them. The authority's key opens every secret in the state, so there it is locked with a passphrase.
+//!
+//! `write` creates an archive on a running pacemaker, and `schedule` puts it into the bucket. `fetch` makes one file of
+//! it again, `rehearsal` finds what a restore would bring back, and `read` checks and restores a file.
 
+mod fetch;
 mod read;
+mod rehearsal;
 mod schedule;
 mod write;
 
+use std::collections::BTreeSet;
 use std::io;
 
 use argon2::Argon2;
@@ -22,7 +28,9 @@ use common::time::Timestamp;
 use pacemaker_core::records::cluster::LockedKey;
 use serde::{Deserialize, Serialize};
 
+pub use self::fetch::{ClusterFolder, OpenedBackup};
 pub use self::read::{BackupError, ClusterBackup};
+pub use self::rehearsal::{ApplicationOutcome, ServiceOutcome};
 pub(crate) use self::schedule::ScheduledBackups;
 pub(crate) use self::write::BackupWriter;
 use crate::auth::authority::Authority;
@@ -30,8 +38,10 @@ use crate::auth::passwords::normalize;
 use crate::auth::random::random_key;
 use crate::auth::sealing::Sealer;
 
-/// The format that this version of `pm` writes and reads.
-const FORMAT: u32 = 1;
+/// The format of an archive with its packages.
+const WHOLE_FORMAT: u32 = 1;
+/// The format of one without them, which is the newest that this version of `pm` reads.
+const FORMAT: u32 = 2;
 const INDEX: &str = "cluster.json";
 const STATE: &str = "state";
 const PACKAGES: &str = "packages/";
@@ -40,7 +50,7 @@ const MISSING: &str = "missing.json";
 const KEY: &str = "PM_AUTHORITY";
 
 /// The first file of a backup.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct BackupIndex {
     format: u32,
     at: Timestamp,
@@ -49,10 +59,13 @@ struct BackupIndex {
     key: AuthorityKey,
     /// Shows that nobody who can only write to the bucket has changed the state, for example to add a token.
     signature: Secret,
+    /// The packages that are next to the archive in the bucket.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    packages: BTreeSet<Digest>,
 }
 
 /// The authority's key as a backup contains it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AuthorityKey {
     Plain(Secret),
@@ -79,4 +92,28 @@ fn sealer_of(passphrase: &Secret, salt: &str) -> io::Result<Sealer> {
 
 fn signature(authority: &Authority, state: &Digest) -> Secret {
     Sealer::new(&authority.key_pem()).password(&format!("a backup with the state {state}"))
+}
+
+/// The folder of a cluster's backups. It is outside that of its services, in which unknown backups are looked for.
+fn folder(cluster: &str) -> String {
+    format!("clusters/{cluster}")
+}
+
+fn archive_object(cluster: &str, at: Timestamp) -> String {
+    format!(
+        "{}/{}.tar",
+        folder(cluster),
+        at.to_string().replace(':', "-")
+    )
+}
+
+fn package_object(cluster: &str, digest: &Digest) -> String {
+    format!("{}/{PACKAGES}{digest}", folder(cluster))
+}
+
+/// True for the name of an archive, as opposed to that of a package.
+fn is_archive(object: &str) -> bool {
+    object
+        .rsplit_once('.')
+        .is_some_and(|(_, ending)| ending == "tar")
 }

@@ -14,9 +14,9 @@ use pacemaker_core::data::{DueBackup, NO_SPACE, NightlyUsage};
 use pacemaker_core::records::backups::{Backup, BackupLocation, BackupOrder};
 use pacemaker_core::records::users::Scope;
 
-use super::bucket::{Store, TOTAL_TIMEOUT};
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
+use crate::data::bucket::{Store, TOTAL_TIMEOUT};
 use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
 use crate::services::Content;

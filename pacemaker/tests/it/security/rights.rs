@@ -275,6 +275,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", cluster_backups::DOWNLOAD.path, User(Admin)),
     ("get", cluster_backups::LIST.path, User(Admin)),
     ("post", cluster_backups::CREATE.path, User(Admin)),
+    ("put", cluster_backups::ACCEPT_RISK.path, User(Admin)),
     ("delete", cluster_backups::END_SCHEDULE.path, User(Admin)),
     ("get", ssh_keys::LIST.path, Known),
     ("post", ssh_keys::ADD.path, Known),

@@ -217,7 +217,7 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                             " " span .hint { (backup.origin()) ", expires " (time(expires)) }
                         }
                     }
-                    td { (time(backup.at)) } td .wide { (ByteSize(backup.size).to_string()) }
+                    td { (time(backup.data_time())) @if let Some(location) = &backup.location { " " span .hint { (location) } } } td .wide { (ByteSize(backup.size).to_string()) }
                     td .actions { @if may_change {
                         @if !backup.is_replaced_data() && backup.copy.is_none() {
                             form method="post" action=(own("download")) data-stays { button .quiet { "Download" } }
@@ -231,6 +231,12 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                     } }
                 }
             } } }
+        }
+        @for files in &service.earlier_files {
+            p .hint {
+                "The server's files from " (time(files.backup.data_time())) " are " (files.backup.location.as_deref().unwrap_or_default()) "."
+                @if let Some(command) = &files.command { " " code { (command) } " swaps them with the live data." }
+            }
         }
     }
 }

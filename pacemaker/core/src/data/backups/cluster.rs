@@ -2,7 +2,9 @@
 //!
 //! Their objects are recorded like those of services, so the leader deletes the ones that are no longer kept.
 
-use common::api::cluster_backups::{ClusterBackupView, ClusterBackupsView};
+use common::api::cluster_backups::{BucketAddress, ClusterBackupView, ClusterBackupsView};
+use common::api::data_copies::DataCopy;
+use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -16,8 +18,11 @@ use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
 
-/// The shortest time between two scheduled backups, and the pause after a failure. Each uploads all packages.
+/// The shortest time between two scheduled backups, and the pause after a failure. Each backs up all services.
 const INTERVAL_MIN: Span = Span::seconds(3600);
+
+/// The age up to which a service's copy in the bucket spares it another backup for the cluster's.
+const FRESH: Span = Span::seconds(15 * 60);
 
 /// Orders a backup into the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,11 +31,18 @@ pub struct OrderClusterBackup {
     pub key: Option<LockedKey>,
     /// A new schedule.
     pub every: Option<Span>,
+    /// True to back up the services first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_services: bool,
 }
 
 impl LogCommand for OrderClusterBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::ClusterBackups)
+        Some(if self.with_services {
+            Feature::CompleteClusterBackups
+        } else {
+            Feature::ClusterBackups
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -60,6 +72,8 @@ impl LogCommand for OrderClusterBackup {
         backups.key = Some(key.clone());
         backups.every = self.every.or(backups.every);
         backups.order = Some(order);
+        backups.has_services = self.with_services;
+        backups.is_risk_accepted &= self.every.is_none();
         Ok(Outcome::Done)
     }
 }
@@ -85,6 +99,35 @@ impl LogCommand for EndClusterBackups {
     }
 }
 
+/// Accepts that the loss of one machine may cost everything, or ends that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptRisk {
+    /// False to end it.
+    pub is_accepted: bool,
+}
+
+impl LogCommand for AcceptRisk {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::CompleteClusterBackups)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let verb = if self.is_accepted {
+            "accepted"
+        } else {
+            "no longer accepts"
+        };
+        Some(AuditMessage::cluster(format!(
+            "{verb} the risk of losing a machine"
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.cluster_backups.is_risk_accepted = self.is_accepted;
+        Ok(Outcome::Done)
+    }
+}
+
 /// Records the result of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordClusterBackup {
@@ -96,7 +139,15 @@ pub struct RecordClusterBackup {
 
 impl LogCommand for RecordClusterBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::ClusterBackups)
+        let has_fault = self
+            .result
+            .as_ref()
+            .is_ok_and(|backup| backup.fault.is_some());
+        Some(if has_fault {
+            Feature::CompleteClusterBackups
+        } else {
+            Feature::ClusterBackups
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -119,8 +170,20 @@ impl LogCommand for RecordClusterBackup {
                     "it lacks {} packages that no pacemaker could provide",
                     backup.missing
                 );
-                backups.failure = (backup.missing > 0).then_some((now, reason));
-                backups.kept.push(backup.clone());
+                let fault = backup
+                    .fault
+                    .as_ref()
+                    .map(|fault| truncate(fault, MESSAGE_MAX_BYTES));
+                backups.failure = (backup.missing > 0)
+                    .then_some(reason)
+                    .or_else(|| fault.clone())
+                    .map(|reason| (now, reason));
+                // Hourly attempts must not displace the backups of a week.
+                backups.kept.pop_if(|last| last.fault.is_some());
+                backups.kept.push(ClusterBackup {
+                    fault,
+                    ..backup.clone()
+                });
                 if backups.kept.len() > CLUSTER_BACKUPS_KEPT {
                     // The last complete one stays.
                     let complete = backups.kept.iter().rposition(|one| one.missing == 0);
@@ -166,9 +229,53 @@ impl State {
         let backups = &self.cluster_backups;
         let is_scheduled = |every| match (&backups.failure, backups.kept.last()) {
             (Some((at, _)), _) => now >= at.after(INTERVAL_MIN),
-            (None, last) => last.is_none_or(|last| now >= last.at.after(every)),
+            (None, last) => last.is_none_or(|last| {
+                now >= last.at.after(every)
+                    || self
+                        .buckets
+                        .current
+                        .is_some_and(|bucket| bucket != last.bucket)
+            }),
         };
-        backups.order.is_some() || backups.every.is_some_and(is_scheduled)
+        let is_paused = backups.paused_until.is_some_and(|until| now < until);
+        backups.order.is_some() || !is_paused && backups.every.is_some_and(is_scheduled)
+    }
+
+    /// Ends the order that the restored backup has answered, and lets the schedule rest while the data is restored.
+    pub(crate) fn resume_cluster_backups(&mut self, now: Timestamp) {
+        self.cluster_backups.order = None;
+        if self.supports(Feature::CompleteClusterBackups) && self.cluster_backups.every.is_some() {
+            self.cluster_backups.paused_until = Some(now.after(INTERVAL_MIN));
+        }
+    }
+
+    /// The applications whose services must be backed up before the next backup of the cluster.
+    #[must_use]
+    pub fn due_before_cluster_backup(&self, now: Timestamp) -> Vec<ApplicationId> {
+        if !self.cluster_backups.includes_services()
+            || !self.supports(Feature::CompleteClusterBackups)
+        {
+            return Vec::new();
+        }
+        // An attempt after a failure only adds what is missing.
+        let backups = &self.cluster_backups;
+        let age_max = backups.failure.as_ref().and(backups.every).unwrap_or(FRESH);
+        let is_fresh = |copy: &DataCopy| {
+            copy.nodes.is_empty()
+                && copy.is_proven != Some(false)
+                && copy.at.is_some_and(|at| now.since(at) < age_max)
+        };
+        let due = self.applications.values().filter(|application| {
+            application.services.iter().any(|service| {
+                self.can_back_up(application.id, &service.name)
+                    && self.silent_machine(application, &service.name).is_none()
+                    && !self
+                        .copies_of(application, &service.name)
+                        .iter()
+                        .any(is_fresh)
+            })
+        });
+        due.map(|application| application.id).collect()
     }
 
     /// The backups as the API shows them.
@@ -183,12 +290,24 @@ impl State {
                 size: backup.size,
             })
         });
+        let bucket = self
+            .buckets
+            .current
+            .and_then(|number| self.buckets.known.get(&number));
         ClusterBackupsView {
             every: backups.every,
             has_passphrase: backups.key.is_some(),
             is_ordered: backups.order.is_some(),
             failure: backups.failure.as_ref().map(|(_, reason)| reason.clone()),
             backups: views.collect(),
+            bucket: bucket.map(|bucket| BucketAddress {
+                url: bucket.url.clone(),
+                endpoint: bucket.endpoint.clone(),
+                region: bucket.region.clone(),
+                access_key: bucket.access_key.clone(),
+            }),
+            copies: self.copies_of_cluster(),
+            is_risk_accepted: backups.is_risk_accepted,
         }
     }
 

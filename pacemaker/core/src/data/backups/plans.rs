@@ -143,32 +143,35 @@ impl Backups {
     }
 
     /// Backups, newest first, and then what is only kept for a week. A restore without a number takes the first.
-    pub(super) fn by_preference(&self) -> impl Iterator<Item = &Backup> {
+    pub(crate) fn by_preference(&self) -> impl Iterator<Item = &Backup> {
         let newest = self.kept.iter().rev();
         let replaced = newest.filter(|backup| backup.expires.is_some());
         self.real_backups().rev().chain(replaced)
     }
+}
 
-    /// Backups as the API shows them, in the order of preference.
-    pub(crate) fn views(&self) -> Vec<BackupView> {
-        let view = |backup: &Backup| BackupView {
-            number: backup.number,
-            at: backup.at,
-            size: backup.content.size,
-            by: backup.by.clone(),
-            expires: backup.expires,
-            occasion: backup.occasion,
-            set: backup.set,
-            consistency: backup.consistency().cloned(),
-            copy: match (&backup.copy, &backup.place) {
+impl Backup {
+    /// The backup as the API shows it, without its location.
+    pub(crate) fn view(&self) -> BackupView {
+        BackupView {
+            number: self.number,
+            at: self.at,
+            size: self.content.size,
+            by: self.by.clone(),
+            expires: self.expires,
+            occasion: self.occasion,
+            set: self.set,
+            consistency: self.consistency().cloned(),
+            copy: match (&self.copy, &self.place) {
                 (Some(name), BackupLocation::Beside { order, .. }) => Some(CopyView {
                     name: name.clone(),
                     order: *order,
                 }),
                 _ => None,
             },
-        };
-        self.by_preference().map(view).collect()
+            data_at: Some(self.data_time()).filter(|at| *at != self.at),
+            location: None,
+        }
     }
 }
 
@@ -276,6 +279,14 @@ impl State {
             .collect();
         let mut candidates = stored.iter().copied();
         let found = candidates.find(|backup| number.is_none_or(|number| backup.number == number));
+        if let Some((backup, node)) =
+            found.and_then(|backup| Some((backup.number, backup.left_on?)))
+        {
+            let reason = format!(
+                "backup {backup} of `{service}` stayed on node {node} at a takeover: start that machine, and wait until `pm service show` lists it on another"
+            );
+            return Err(RejectionCode::Busy.with(reason));
+        }
         found.cloned().ok_or_else(|| {
             let numbers: Vec<String> = stored.iter().map(|one| one.number.to_string()).collect();
             let available = match numbers.is_empty() {

@@ -77,7 +77,9 @@ impl State {
             .all_backups()
             .flat_map(|(application, service, backups)| {
                 let stored = backups.kept.iter();
-                let expired = stored.filter(|backup| backup.expires.is_some_and(|at| at <= now));
+                let expired = stored.filter(|backup| {
+                    backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now)
+                });
                 expired.map(|backup| DeleteBackup {
                     application: application.id,
                     service: service.clone(),

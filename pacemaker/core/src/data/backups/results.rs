@@ -196,13 +196,18 @@ impl Backups {
         let has_replaced = wanted.restore.is_some() || wanted.import.is_some();
         let is_temporary = has_replaced || wanted.occasion.is_some();
         let adopted = wanted.adopts.map(|object| object.at);
+        let is_dated_copy = wanted.copy.is_some() && protocol.supports(Feature::SetAsideCopies);
+        let reading = match &wanted.restore {
+            Some(source) if is_dated_copy => Some(BackupReadInfo::dated(source.data_time())),
+            _ => result.reading.clone().map(Box::new),
+        };
         let backup = Backup {
             by: wanted.by,
             restored_size: result.restored_size,
             expires: (is_temporary && keeps_replaced).then(|| now.after(REPLACED_DATA_KEPT)),
             occasion: wanted.occasion,
             copy: wanted.copy,
-            reading: result.reading.clone().map(Box::new),
+            reading,
             set: wanted.set.filter(|_| !has_replaced),
             ..Backup::new(adopted.unwrap_or(now), content, location)
         };

@@ -148,6 +148,11 @@ impl Transition<'_> {
                 record.leave(node);
                 record.former.remove(&node);
             });
+            if !self.state.files_left_on(id, node).is_empty() {
+                self.update_set_aside(id, |kept| {
+                    kept.retain(|backup| backup.left_on != Some(node));
+                });
+            }
         }
     }
 

@@ -106,6 +106,7 @@ impl State {
             )
         })
         .chain(self.backups_only_on(node))
+        .chain(self.risk_of_state(node))
         .collect()
     }
 

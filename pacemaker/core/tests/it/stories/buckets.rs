@@ -255,6 +255,7 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
         key: Sealed("00".to_owned()),
     };
     let schedule = Command::OrderClusterBackup(OrderClusterBackup {
+        with_services: false,
         key: Some(key),
         every: Some(DAY),
     });
@@ -265,6 +266,9 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
         let (order, at) = (world.state.cluster_backups().order, world.now);
         let result = object.map(|object| ClusterBackup {
             missing: usize::from(object.starts_with("partial")),
+            fault: object
+                .starts_with("faulty")
+                .then(|| "a dump is damaged".to_owned()),
             bucket: 1,
             object,
             at,
@@ -297,6 +301,12 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     record(&mut world, Ok("day-8".to_owned()));
     assert_eq!(abandoned(&world), ["day-1"]);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
+
+    for hour in 1..=9 {
+        record(&mut world, Ok(format!("faulty-{hour}")));
+    }
+    assert_eq!(world.state.cluster_backups().kept[0].object, "day-3");
+    assert!(format!("{:?}", world.state.alerts(world.now)).contains("a dump is damaged"));
 
     for hour in 1..=9 {
         record(&mut world, Ok(format!("partial-{hour}")));

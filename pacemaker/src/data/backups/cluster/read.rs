@@ -1,9 +1,11 @@
 //! Checks a backup of the cluster, and turns it into the data directory of a pacemaker.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::io::{self, Read, Write as _};
 use std::path::Path;
 
+use bytes::Bytes;
 use common::digest::{Digest, Hasher};
 use common::id::NodeId;
 use common::node::{Node, NodeDescription};
@@ -24,13 +26,18 @@ const SMALL_FILE_MAX_BYTES: u64 = 1 << 30;
 const CHUNK_BYTES: usize = 128 * 1024;
 
 /// A complete backup whose checksums are right.
-#[derive(Debug)]
 pub struct ClusterBackup {
-    index: BackupIndex,
-    state: StateCopy,
-    /// The digest of the file with the state.
-    digest: Digest,
-    missing: BTreeSet<Digest>,
+    pub(super) index: BackupIndex,
+    pub(super) state: StateCopy,
+    /// The file with the state.
+    pub(super) encoded: Bytes,
+    pub(super) missing: BTreeSet<Digest>,
+}
+
+impl fmt::Debug for ClusterBackup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the backup of {}", self.index.at)
+    }
 }
 
 /// Why a backup cannot be used.
@@ -76,8 +83,8 @@ impl ClusterBackup {
         let mut archive = tar::Archive::new(input);
         let mut files = archive.entries()?;
         let index = read_index(files.next())?;
-        let state = small_file(files.next(), STATE)?;
-        let (digest, state) = (Digest::of(&state), StateCopy::decode(&state)?);
+        let encoded = Bytes::from(small_file(files.next(), STATE)?);
+        let state = StateCopy::decode(&encoded)?;
         let mut expected: BTreeSet<Digest> = state.state().packages().keys().cloned().collect();
         let last = loop {
             let file = files.next().ok_or(BackupError::Incomplete)?;
@@ -100,13 +107,13 @@ impl ClusterBackup {
         };
         let missing = serde_json::from_slice(&small_file(Some(Ok(last)), MISSING)?);
         let missing: BTreeSet<Digest> = missing.map_err(|_| BackupError::Incomplete)?;
-        if missing != expected {
+        if &missing | &index.packages != expected {
             return Err(BackupError::Incomplete);
         }
         Ok(Self {
             index,
             state,
-            digest,
+            encoded,
             missing,
         })
     }
@@ -162,10 +169,13 @@ impl ClusterBackup {
             (AuthorityKey::Locked(_), None) => return Err(BackupError::Passphrase),
         };
         let authority = Authority::from_pem(&self.index.certificate, &key)?;
-        if signature(&authority, &self.digest) != self.index.signature {
-            return Err(BackupError::Changed);
-        }
+        self.check_signature(&authority)?;
         Ok(authority)
+    }
+
+    pub(super) fn check_signature(&self, authority: &Authority) -> Result<(), BackupError> {
+        let is_signed = signature(authority, &Digest::of(&self.encoded)) == self.index.signature;
+        is_signed.then_some(()).ok_or(BackupError::Changed)
     }
 
     /// Completes the `directory` that [`read`](Self::read) has filled, for a machine that becomes a new node and the
@@ -187,12 +197,12 @@ impl ClusterBackup {
 
 type NextFile<'a, R> = Option<io::Result<tar::Entry<'a, R>>>;
 
-fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, BackupError> {
+pub(super) fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, BackupError> {
     let text = small_file(file, INDEX).map_err(|_| BackupError::NotABackup)?;
     let index: serde_json::Value =
         serde_json::from_slice(&text).map_err(|_| BackupError::NotABackup)?;
     match index["format"].as_u64() {
-        Some(format) if format != u64::from(FORMAT) => Err(BackupError::Format(format)),
+        Some(format) if format > u64::from(FORMAT) => Err(BackupError::Format(format)),
         Some(_) | None => serde_json::from_value(index).map_err(|_| BackupError::NotABackup),
     }
 }

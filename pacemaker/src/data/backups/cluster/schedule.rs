@@ -1,17 +1,38 @@
 //! The leader's duty to put backups of the cluster into the bucket.
+//!
+//! ```text
+//! back up the services ─► upload the new packages ─► upload the archive ─► read it all back ─► record ─► delete the old
+//! ```
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
+use common::api::buckets::UnknownBackup;
+use common::protocol::Feature;
+use common::time::Span;
+use futures_util::StreamExt as _;
+use node::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, RecordClusterBackup};
+use pacemaker_core::command::{BackUpSet, Command, RecordClusterBackup};
 use pacemaker_core::records::cluster::ClusterBackup;
 
-use super::{AuthorityKey, BackupWriter};
+use super::fetch::{OpenedBackup, packages_of, read_archive};
+use super::read::BackupError;
+use super::write::{BackupWriter, Snapshot, head, tail};
+use super::{
+    ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES, archive_object, folder, is_archive,
+    package_object,
+};
 use crate::data::BackupRunner;
+use crate::data::bucket::Store;
 use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::Content;
 
+/// The longest wait for the services, because a stuck backup must not prevent the cluster's.
+const SERVICES_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The age at which a package that no archive needs is deleted. A former leader may still be writing its archive.
+const UNUSED_AGE_MIN: Span = Span::seconds(24 * 3_600);
 /// The pause after a result could not be recorded, before the whole backup is made again.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -27,18 +48,31 @@ impl Duty for ScheduledBackups {
     type Task = ();
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        let is_due = state.is_cluster_backup_due(node::tls::wall_clock());
+        let is_due = state.is_cluster_backup_due(wall_clock());
         is_due.then_some(((), ())).into_iter().collect()
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
-        let order = self
-            .writer
-            .replica
-            .read(|state| state.cluster_backups().order);
+        let (order, buckets) = self.writer.replica.read(|state| {
+            let backups = state.cluster_backups();
+            (
+                backups.order,
+                BTreeSet::from_iter(backups.kept.iter().map(|backup| backup.bucket)),
+            )
+        });
+        // The cluster forgets an old bucket with its last archive.
+        let stores: Vec<_> = buckets
+            .into_iter()
+            .map(|bucket| self.runner.open(bucket))
+            .collect();
+        self.back_up_services().await;
         let result = self.upload().await.map_err(|error| error.to_string());
         match &result {
-            Ok(backup) => tracing::info!(object = backup.object, "made a backup of the cluster"),
+            Ok(backup) => tracing::info!(
+                object = backup.object,
+                fault = backup.fault,
+                "made a backup of the cluster"
+            ),
             Err(error) => tracing::warn!(error, "could not make a backup of the cluster"),
         }
         let command = Command::RecordClusterBackup(RecordClusterBackup { order, result });
@@ -47,37 +81,197 @@ impl Duty for ScheduledBackups {
             return AttemptOutcome::RetryAfter(RETRY_DELAY);
         }
         self.runner.clone().sweep().await;
+        for store in stores {
+            if let Err(error) = async { self.delete_unused_packages(&store?).await }.await {
+                tracing::warn!(%error, "could not delete old packages from a bucket: trying again after the next backup");
+            }
+        }
         AttemptOutcome::Done
     }
 }
 
 impl ScheduledBackups {
+    /// Backs up the services that need it. The check afterwards reports those that have no backup.
+    async fn back_up_services(&self) {
+        let replica = &self.writer.replica;
+        let due = replica.read(|state| state.due_before_cluster_backup(replica.now()));
+        for application in &due {
+            let set = BackUpSet {
+                application: *application,
+                is_for_cluster: true,
+            };
+            self.runner.note(Command::BackUpSet(set)).await;
+        }
+        let have_ended = |state: &State| {
+            let mut orders = state.wanted_backups().into_iter();
+            orders
+                .all(|order| {
+                    order.order.set.is_none_or(|set| !set.is_for_cluster)
+                        || !due.contains(&order.application)
+                })
+                .then_some(())
+        };
+        if tokio::time::timeout(SERVICES_TIMEOUT, replica.wait_for(have_ended))
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "the backups of some services take more than an hour: backing up the cluster without them"
+            );
+        }
+    }
+
+    /// Writes a backup, and checks it.
     async fn upload(&self) -> io::Result<ClusterBackup> {
         let target = self.writer.replica.read(|state| {
             let key = state.cluster_backups().key.clone()?;
-            Some((state.buckets().current?, state.cluster_id(), key))
+            let shares_packages = state.supports(Feature::CompleteClusterBackups);
+            Some((
+                state.buckets().current?,
+                state.cluster_id(),
+                key,
+                shares_packages,
+            ))
         });
-        let (bucket, cluster, key) = target
+        let (bucket, cluster, key, shares_packages) = target
             .ok_or_else(|| io::Error::other("the cluster no longer has a bucket for backups"))?;
-        let at = node::tls::wall_clock();
-        // Outside the folder of the services' backups, in which `pm cluster bucket` looks for unknown ones.
-        let object = format!(
-            "clusters/{cluster}/{}.tar",
-            at.to_string().replace(':', "-")
+        let (store, snapshot) = (
+            self.runner.open(bucket)?,
+            self.writer.snapshot(AuthorityKey::Locked(key)).await?,
         );
-        let missing = Arc::default();
-        let bytes = self
-            .writer
-            .write(AuthorityKey::Locked(key), Arc::clone(&missing))
-            .await?;
-        let size = self.runner.open(bucket)?.write(&object, bytes).await?.size;
-        let missing = missing.lock().len();
+        let (at, object) = (
+            snapshot.index.at,
+            archive_object(&cluster, snapshot.index.at),
+        );
+        let bytes = match store.list(&folder(&cluster)).await {
+            Ok(objects) if shares_packages => {
+                let sizes = objects
+                    .into_iter()
+                    .map(|object| (object.object, object.size))
+                    .collect();
+                self.upload_packages(&store, &cluster, snapshot, &sizes)
+                    .await?
+            }
+            // A key that may not list the bucket can still write whole archives.
+            Ok(_) | Err(_) => self.writer.archive_of(snapshot)?,
+        };
+        let size = store.write(&object, bytes).await?.size;
+        let mut backup = match read_archive(&store, &object).await {
+            Ok(backup) => backup,
+            Err(error) => {
+                store.delete(&[object].into()).await?;
+                return Err(io::Error::other(format!(
+                    "it could not be read again: {}",
+                    host::error_chain(&error)
+                )));
+            }
+        };
+        let missing = backup.missing_packages();
+        let checked = if shares_packages {
+            self.check(&store, &mut backup).await
+        } else {
+            Ok(())
+        };
+        let fault = checked
+            .err()
+            .map(|error| format!("its check found that {}", host::error_chain(&error)));
         Ok(ClusterBackup {
-            missing,
             bucket,
             object,
             at,
             size,
+            missing,
+            fault,
         })
+    }
+
+    /// Uploads the packages that are not among the `stored` objects, and returns the archive without them.
+    async fn upload_packages(
+        &self,
+        store: &Store,
+        cluster: &str,
+        snapshot: Snapshot,
+        stored: &BTreeMap<String, u64>,
+    ) -> io::Result<Content> {
+        let Snapshot {
+            mut index,
+            state,
+            packages,
+        } = snapshot;
+        let mut missing = BTreeSet::new();
+        for (_pin, package) in packages {
+            let object = package_object(cluster, &package.digest);
+            if stored.get(&object) != Some(&package.size) {
+                let Some(bytes) = self.writer.package_bytes(&package).await? else {
+                    missing.insert(package.digest);
+                    continue;
+                };
+                store.write(&object, bytes).await?;
+            }
+            index.packages.insert(package.digest);
+        }
+        index.format = FORMAT;
+        Ok(head(&index, state)?.chain(tail(&missing)?).boxed())
+    }
+
+    /// Reads a backup as a restore would, except that it needs no passphrase.
+    async fn check(
+        &self,
+        store: &Store,
+        backup: &mut super::ClusterBackup,
+    ) -> Result<(), BackupError> {
+        backup.check_signature(&self.writer.authority)?;
+        let mut opened = OpenedBackup {
+            backup,
+            authority: &self.writer.authority,
+            bucket: None,
+        };
+        let lost = opened.verify_packages().await?;
+        if !lost.is_empty() {
+            // The next attempt uploads them again.
+            store.delete(&lost).await?;
+            return Err(io::Error::other(format!(
+                "{} of its packages were damaged in the bucket",
+                lost.len()
+            ))
+            .into());
+        }
+        let has_services = self
+            .writer
+            .replica
+            .read(|state| state.cluster_backups().includes_services());
+        let outcomes = if has_services {
+            opened.rehearse().await?
+        } else {
+            Vec::new()
+        };
+        let faults: Vec<String> = outcomes
+            .iter()
+            .flat_map(ApplicationOutcome::faults)
+            .collect();
+        if faults.is_empty() {
+            Ok(())
+        } else {
+            Err(io::Error::other(faults.join(", and ")).into())
+        }
+    }
+
+    /// Deletes the packages that no archive in the bucket needs, including archives that this cluster does not know.
+    async fn delete_unused_packages(&self, store: &Store) -> Result<(), BackupError> {
+        let cluster = self.writer.replica.read(State::cluster_id);
+        let objects = store.list(&folder(&cluster)).await?;
+        let is_old = |object: &&UnknownBackup| wall_clock().since(object.at) > UNUSED_AGE_MIN;
+        let old = objects
+            .iter()
+            .filter(is_old)
+            .map(|object| object.object.clone());
+        let packages = format!("{}/{PACKAGES}", folder(&cluster));
+        let mut unused: BTreeSet<String> = old.filter(|name| name.starts_with(&packages)).collect();
+        for archive in objects.iter().filter(|object| is_archive(&object.object)) {
+            for digest in packages_of(store, &archive.object).await? {
+                unused.remove(&package_object(&cluster, &digest));
+            }
+        }
+        Ok(store.delete(&unused).await?)
     }
 }

@@ -1,5 +1,6 @@
 //! Writes a backup of the running cluster as a stream, which needs no room on the pacemaker's disk.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -10,12 +11,12 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use node::tls::wall_clock;
 use parking_lot::Mutex;
 
-use super::{AuthorityKey, BackupIndex, FORMAT, INDEX, MISSING, PACKAGES, STATE, signature};
+use super::{AuthorityKey, BackupIndex, INDEX, MISSING, PACKAGES, STATE, WHOLE_FORMAT, signature};
 use crate::auth::authority::Authority;
 use crate::consensus::replica::Replica;
 use crate::raft::Proposer;
 use crate::services::Content;
-use crate::storage::blobs::Packages;
+use crate::storage::blobs::{Packages, PinGuard};
 
 /// The unit of a tar archive.
 const BLOCK_BYTES: u64 = 512;
@@ -29,14 +30,21 @@ pub(crate) struct BackupWriter {
     pub(crate) authority: Arc<Authority>,
 }
 
+/// The state at one moment, and its packages, which stay on the disk while they are pinned.
+pub(super) struct Snapshot {
+    pub(super) index: BackupIndex,
+    pub(super) state: Bytes,
+    pub(super) packages: Vec<(PinGuard, PackageReference)>,
+}
+
 impl BackupWriter {
-    /// The bytes of a backup of the state as it is now. The packages that are left out are added to `missing`.
-    pub(crate) async fn write(
-        &self,
-        key: AuthorityKey,
-        missing: Arc<Mutex<Vec<Digest>>>,
-    ) -> io::Result<Content> {
-        let (proposer, store) = (self.proposer.clone(), self.packages.store.clone());
+    /// Copies the state as it is now.
+    pub(super) async fn snapshot(&self, key: AuthorityKey) -> io::Result<Snapshot> {
+        let (proposer, store, at) = (
+            self.proposer.clone(),
+            self.packages.store.clone(),
+            wall_clock(),
+        );
         let copying = crate::consensus::thread::spawn_blocking(move || {
             let copy = proposer.copy_state();
             // The cluster may forget a package before its turn comes.
@@ -49,58 +57,83 @@ impl BackupWriter {
         });
         let (state, packages) = copying.await.map_err(io::Error::other)??;
         let index = BackupIndex {
-            format: FORMAT,
-            at: wall_clock(),
+            format: WHOLE_FORMAT,
+            at,
             certificate: self.authority.certificate().to_owned(),
             key,
             signature: signature(&self.authority, &Digest::of(&state)),
+            packages: BTreeSet::new(),
         };
-        let index = small_file(INDEX, serde_json::to_vec_pretty(&index)?.into())?;
+        Ok(Snapshot {
+            index,
+            state,
+            packages,
+        })
+    }
 
-        let (source, recorded) = (self.packages.clone(), Arc::clone(&missing));
-        let packages = stream::iter(packages).then(move |(kept, package)| {
-            let (source, recorded) = (source.clone(), Arc::clone(&recorded));
+    /// The bytes of a backup with all packages.
+    pub(crate) async fn whole(&self, key: AuthorityKey) -> io::Result<Content> {
+        self.archive_of(self.snapshot(key).await?)
+    }
+
+    pub(super) fn archive_of(&self, snapshot: Snapshot) -> io::Result<Content> {
+        let missing: Arc<Mutex<BTreeSet<Digest>>> = Arc::default();
+        let (writer, recorded) = (self.clone(), Arc::clone(&missing));
+        let packages = stream::iter(snapshot.packages).then(move |(pin, package)| {
+            let (writer, recorded) = (writer.clone(), Arc::clone(&recorded));
             async move {
-                let file = package_file(&source, &package).await;
+                let bytes = writer.package_bytes(&package).await;
                 // An open file can be read even if it is deleted.
-                drop(kept);
-                Ok::<Content, io::Error>(file?.unwrap_or_else(|| {
-                    recorded.lock().push(package.digest);
-                    stream::empty().boxed()
-                }))
+                drop(pin);
+                if let Some(bytes) = bytes? {
+                    return package_file(&package, bytes);
+                }
+                recorded.lock().insert(package.digest);
+                Ok(stream::empty().boxed())
             }
         });
-        let last = stream::once(async move {
-            let list = serde_json::to_vec(&*missing.lock())?;
-            small_file(MISSING, list.into())
-        });
-        let files = stream::iter([Ok(index), small_file(STATE, state)])
+        let end = stream::once(async move { tail(&missing.lock()) });
+        let parts = stream::iter([Ok(head(&snapshot.index, snapshot.state)?)])
             .chain(packages)
-            .chain(last);
-        Ok(files.try_flatten().chain(zeros(2 * BLOCK_BYTES)).boxed())
+            .chain(end);
+        Ok(parts.try_flatten().boxed())
+    }
+
+    /// The bytes of a package; none if no pacemaker has it. One lost package must not prevent all backups.
+    pub(super) async fn package_bytes(
+        &self,
+        package: &PackageReference,
+    ) -> io::Result<Option<Content>> {
+        let mut bytes = self.packages.bytes(package).await?;
+        match bytes.next().await {
+            Some(Err(error)) => {
+                tracing::warn!(digest = %package.digest, %error, "left a package out of the cluster's backup");
+                Ok(None)
+            }
+            first => Ok(Some(stream::iter(first).chain(bytes).boxed())),
+        }
     }
 }
 
-/// A package in the archive; none if no pacemaker has it. One lost package must not prevent all backups.
-async fn package_file(
-    source: &Packages,
-    package: &PackageReference,
-) -> io::Result<Option<Content>> {
-    let digest = &package.digest;
-    let mut bytes = source.bytes(package).await?;
-    let first = match bytes.next().await {
-        Some(Err(error)) => {
-            tracing::warn!(%digest, %error, "left a package out of the cluster's backup");
-            return Ok(None);
-        }
-        first => stream::iter(first),
-    };
+/// The part of an archive before its packages.
+pub(super) fn head(index: &BackupIndex, state: Bytes) -> io::Result<Content> {
+    let index = small_file(INDEX, serde_json::to_vec_pretty(index)?.into())?;
+    Ok(index.chain(small_file(STATE, state)?).boxed())
+}
+
+/// The part after them.
+pub(super) fn tail(missing: &BTreeSet<Digest>) -> io::Result<Content> {
+    let list = small_file(MISSING, serde_json::to_vec(missing)?.into())?;
+    Ok(list.chain(zeros(2 * BLOCK_BYTES)).boxed())
+}
+
+/// A package in an archive.
+pub(super) fn package_file(package: &PackageReference, bytes: Content) -> io::Result<Content> {
     file(
-        &format!("{PACKAGES}{digest}"),
+        &format!("{PACKAGES}{}", package.digest),
         package.size,
-        first.chain(bytes).boxed(),
+        bytes,
     )
-    .map(Some)
 }
 
 fn small_file(name: &str, bytes: Bytes) -> io::Result<Content> {

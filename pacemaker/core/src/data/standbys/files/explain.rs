@@ -49,14 +49,6 @@ impl State {
                 self.describe_node(*node)
             )
         }));
-        // The backups of a managed server are dumps, so its old files are listed with the server itself.
-        let rescued = owner.backups.iter().filter(|_| owner.serves.is_some());
-        parts.extend(rescued.filter_map(|(directory, backups)| {
-            let (server, number) = (self.typed(owner.id), backups.kept.last()?.number);
-            Some(format!(
-                "`pm service restore {server} {directory} --backup {number}` swaps the live data with the server's earlier files"
-            ))
-        }));
         Some(StandbyView {
             primary,
             node: record

@@ -5,7 +5,7 @@
 //! the old machine is back ─► its files are copied next to the live ones ─► RecordRescue
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, Generation, NodeId, ServiceName};
@@ -20,7 +20,7 @@ use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupLocation, OrderStage};
+use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, OrderStage};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::replication::NodeCopy;
 use crate::records::services::Move;
@@ -113,6 +113,13 @@ impl LogCommand for RecordRescue {
         let Some((_, order)) = due.filter(|(to, _)| *to == self.to) else {
             return Err(stale("the live files have moved"));
         };
+        let is_dated = change.state.supports(Feature::SetAsideCopies);
+        let (from, expires) = (Some(self.from), Some(now.after(REPLACED_DATA_KEPT)));
+        change.update_set_aside(id, |kept| {
+            for backup in kept.iter_mut().filter(|backup| backup.left_on == from) {
+                (backup.left_on, backup.expires) = (None, expires);
+            }
+        });
         let owner = change.state.find_application(id)?;
         // The backups of a server that runs from an image are files too, but it can have no copies.
         let served = owner.serves.clone().filter(|served| {
@@ -144,7 +151,8 @@ impl LogCommand for RecordRescue {
                     backups.last.saturating_add(1)
                 );
                 backups.add(Backup {
-                    expires: Some(now.after(REPLACED_DATA_KEPT)),
+                    expires,
+                    reading: is_dated.then(|| BackupReadInfo::dated(Timestamp(order))),
                     copy: ServiceName::parse(&name).ok().filter(|_| served.is_none()),
                     ..Backup::new(now, content, location)
                 });
@@ -224,6 +232,39 @@ impl State {
         })
     }
 
+    /// The directories of an application, and for a server that runs from an image, the service that it serves.
+    fn services_of_files(&self, id: ApplicationId) -> Vec<(ApplicationId, ServiceName)> {
+        let Some(owner) = self.applications.get(&id) else {
+            return Vec::new();
+        };
+        let served = owner.serves.iter().filter(|served| {
+            self.image_server(served.application, &served.service)
+                .is_some()
+        });
+        let directories = owner.directory_names().map(|name| (id, name.clone()));
+        directories
+            .chain(served.map(|served| (served.application, served.service.clone())))
+            .collect()
+    }
+
+    /// The numbers of the files that were set aside on a former primary.
+    #[must_use]
+    pub fn files_left_on(&self, id: ApplicationId, node: NodeId) -> BTreeSet<u64> {
+        let services = self.services_of_files(id).into_iter();
+        let backups =
+            services.filter_map(|(application, service)| self.backups_of(application, &service));
+        let left = backups
+            .flat_map(|backups| &backups.kept)
+            .filter(|backup| backup.left_on == Some(node));
+        let numbers = left.filter_map(|backup| {
+            let BackupLocation::Beside { order, .. } = backup.place else {
+                return None;
+            };
+            Some(order)
+        });
+        numbers.collect()
+    }
+
     /// The node that gets the files of a former primary, and their number there. None until nothing runs on them.
     #[must_use]
     pub fn due_rescue(&self, id: ApplicationId, from: NodeId) -> Option<(NodeId, u64)> {
@@ -242,39 +283,59 @@ impl State {
 }
 
 impl Transition<'_> {
+    /// Changes each list of backups that can name files next to the directories of an application.
+    pub(crate) fn update_set_aside(
+        &mut self,
+        id: ApplicationId,
+        update: impl Fn(&mut Vec<Backup>),
+    ) {
+        for (application, service) in self.state.services_of_files(id) {
+            if let Some(backups) = self
+                .application(application)
+                .and_then(|owner| owner.backups.get_mut(&service))
+            {
+                update(&mut backups.kept);
+            }
+        }
+    }
+
     /// Records that files have arrived on a node, which uses up a standby's copy there.
     pub(crate) fn record_arrival(&mut self, id: ApplicationId, moves: Move) {
-        let (now, has_source) = (self.now(), self.state.is_node(moves.from));
+        let source = self.state.nodes.get(&moves.from);
+        let has_source = self.state.is_node(moves.from);
+        // The number of the old machine's files is the time before which they have all writes.
+        let copied = self
+            .state
+            .applications
+            .get(&id)
+            .and_then(|owner| Some(owner.file_standby.complete?.1));
+        let known = source.and_then(|node| node.silent_since).max(copied);
+        let written = match known {
+            Some(at) if self.state.supports(Feature::SetAsideCopies) => at,
+            Some(_) | None => self.now(),
+        };
         self.update_file_standby(id, |record| {
             record.leave(moves.to);
             record.trouble = None;
             if moves.is_takeover && has_source {
-                record.former.insert(moves.from, now.0);
+                record.former.insert(moves.from, written.0);
             }
         });
         let Some(owner) = self.application(id).filter(|_| moves.is_takeover) else {
             return;
         };
         owner.lost.clear();
-        // A standby does not have the files that restores replaced.
-        let directories: Vec<ServiceName> = owner.directory_names().cloned().collect();
-        let served = owner.serves.clone();
-        let served = served.filter(|one| {
-            self.state
-                .image_server(one.application, &one.service)
-                .is_some()
-        });
-        let services = directories.into_iter().map(|name| (id, name));
-        for (application, service) in
-            services.chain(served.map(|one| (one.application, one.service)))
-        {
-            if let Some(backups) = self
-                .application(application)
-                .and_then(|one| one.backups.get_mut(&service))
+        // A standby does not have what was set aside. That comes with the old machine's files.
+        let is_awaited = has_source && self.state.supports(Feature::SetAsideCopies);
+        self.update_set_aside(id, |kept| {
+            for backup in kept
+                .iter_mut()
+                .filter(|backup| is_awaited && !backup.is_stored())
             {
-                backups.kept.retain(Backup::is_stored);
+                backup.left_on.get_or_insert(moves.from);
             }
-        }
+            kept.retain(Backup::outlives_live_data);
+        });
         // The user has accepted that the old processes may still run. Those with a lease stop by themselves.
         let versions = self
             .state

@@ -5,9 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::api::buckets::UnknownBackup;
+use common::api::buckets::{self, UnknownBackup};
 use common::assignment::PackageReference;
 use common::digest::Hasher;
+use common::secret::Secret;
 use common::time::Timestamp;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
@@ -19,6 +20,7 @@ use object_store::{
 use pacemaker_core::records::backups::Bucket;
 
 use crate::auth::sealing::Sealer;
+use crate::storage::s3_endpoint::parse_endpoint;
 
 /// The name under which a bucket's secret key is sealed.
 pub(crate) const SECRET: &str = "PM_BUCKET";
@@ -43,8 +45,23 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Opens a bucket. Each request may take up to `timeout`, including its repetitions.
+    /// Opens a bucket of the cluster's state. Each request may take up to `timeout`, including its repetitions.
     pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, timeout: Duration) -> io::Result<Self> {
+        let secret = sealer
+            .open(SECRET, &bucket.secret.0)
+            .map_err(io::Error::other)?;
+        let access = buckets::Bucket {
+            url: bucket.url.clone(),
+            endpoint: bucket.endpoint.clone(),
+            region: bucket.region.clone(),
+            access_key: bucket.access_key.clone(),
+            secret: Secret::new(secret),
+        };
+        Self::connect(&access, timeout)
+    }
+
+    /// The same for a bucket whose key is at hand.
+    pub(super) fn connect(bucket: &buckets::Bucket, timeout: Duration) -> io::Result<Self> {
         let location = bucket
             .url
             .strip_prefix("s3://")
@@ -53,14 +70,11 @@ impl Store {
             io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`")
         })?;
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
-        let secret = sealer
-            .open(SECRET, &bucket.secret.0)
-            .map_err(io::Error::other)?;
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(bucket.region.as_deref().unwrap_or(REGION))
             .with_access_key_id(&bucket.access_key)
-            .with_secret_access_key(secret)
+            .with_secret_access_key(bucket.secret.reveal())
             // A database reads as fast as it can load, and the stream may take that long.
             .with_retry(RetryConfig {
                 retry_timeout: timeout,
@@ -70,6 +84,7 @@ impl Store {
             .with_timeout_disabled()
             .with_read_timeout(IDLE_TIMEOUT.min(timeout));
         if let Some(endpoint) = &bucket.endpoint {
+            let endpoint = parse_endpoint(endpoint).map_err(io::Error::other)?;
             let is_plain = endpoint.starts_with("http://");
             builder = builder.with_endpoint(endpoint);
             options = options.with_allow_http(is_plain);
@@ -88,10 +103,11 @@ impl Store {
     /// Writes an object, reads it and deletes it. Returns true if the bucket keeps deleted objects as old versions.
     pub(crate) async fn probe(&self) -> io::Result<bool> {
         let path = self.object_path("paasmaker-was-here");
-        let written = self.bucket.put(&path, "?".into()).await.map_err(io_error)?;
-        self.bucket.get(&path).await.map_err(io_error)?;
+        self.bucket.put(&path, "?".into()).await.map_err(io_error)?;
+        // Cloudflare's R2 has no versions, but names one in its response to a write.
+        let read = self.bucket.get(&path).await.map_err(io_error)?.meta;
         self.bucket.delete(&path).await.map_err(io_error)?;
-        Ok(written.version.is_some_and(|version| version != "null"))
+        Ok(read.version.is_some_and(|version| version != "null"))
     }
 
     /// Creates or replaces a small object.
@@ -104,7 +120,7 @@ impl Store {
     }
 
     /// A small object; none if it does not exist. A key that may not list the bucket is denied access then.
-    pub(crate) async fn text(&self, key: &str) -> io::Result<Option<String>> {
+    pub(super) async fn text(&self, key: &str) -> io::Result<Option<String>> {
         use object_store::Error::{NotFound, PermissionDenied};
         let bytes = match self.bucket.get(&self.object_path(key)).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
@@ -171,7 +187,10 @@ impl Store {
                             Ok(Some((chunk, (bytes, hasher))))
                         }
                         None if hasher.finish() == digest => Ok(None),
-                        None => Err(io::Error::other("the backup is damaged in its bucket")),
+                        None => Err(io::Error::new(
+                            io::ErrorKind::InvalidData,
+                            "the backup is damaged in its bucket",
+                        )),
                     }
                 }
             },
@@ -216,20 +235,42 @@ impl Store {
         cluster: &str,
         known: impl FnOnce() -> BTreeSet<String>,
     ) -> io::Result<Vec<UnknownBackup>> {
-        let found = self.bucket.list(Some(&self.object_path(cluster)));
-        let found: Vec<_> = found.try_collect().await.map_err(io_error)?;
+        let mut found = self.list(cluster).await?;
         let known: BTreeSet<Path> = known().iter().map(|key| self.object_path(key)).collect();
-        let unknown = found.iter().filter(|one| !known.contains(&one.location));
-        let views = unknown.filter_map(|one| {
-            let key = one.location.prefix_match(&self.prefix)?;
+        found.retain(|object| !known.contains(&self.object_path(&object.object)));
+        Ok(found)
+    }
+
+    /// The objects below a folder.
+    pub(super) async fn list(&self, folder: &str) -> io::Result<Vec<UnknownBackup>> {
+        let found = self.bucket.list(Some(&self.object_path(folder)));
+        let found: Vec<_> = found.try_collect().await.map_err(io_error)?;
+        let views = found.iter().filter_map(|object| {
+            let key = object.location.prefix_match(&self.prefix)?;
             Some(UnknownBackup {
                 object: key.collect::<Path>().to_string(),
-                at: time_of(one),
-                size: one.size,
+                at: time_of(object),
+                size: object.size,
             })
         });
         Ok(views.collect())
     }
+
+    /// Reads a whole object, and fails unless it has the bytes that were written.
+    pub(super) async fn verify(&self, key: &str, content: &PackageReference) -> io::Result<()> {
+        self.read(key, content)
+            .await?
+            .try_for_each(async |_| Ok(()))
+            .await
+    }
+}
+
+/// True if a read has failed because the object is missing or damaged, so that another attempt would fail too.
+pub(super) fn is_lost(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::InvalidData
+    )
 }
 
 fn time_of(object: &ObjectMeta) -> Timestamp {
@@ -242,6 +283,10 @@ fn time_of(object: &ObjectMeta) -> Timestamp {
     reason = "the signature that `map_err` needs"
 )]
 fn io_error(error: object_store::Error) -> io::Error {
+    let kind = match error {
+        object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
+        _ => io::ErrorKind::Other,
+    };
     // Its message already includes the causes.
-    io::Error::other(error.to_string())
+    io::Error::new(kind, error.to_string())
 }

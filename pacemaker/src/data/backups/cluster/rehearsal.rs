@@ -1,0 +1,236 @@
+//! Finds what a restore would bring back, by reading the data that it would choose.
+
+use std::cmp::Reverse;
+use std::io;
+
+use common::api::buckets::UnknownBackup;
+use common::id::ServiceName;
+use common::manifest::service::{ATTACHED, PARAMETERS};
+use common::time::Timestamp;
+use futures_util::TryStreamExt as _;
+use pacemaker_core::records::applications::Application;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
+use pacemaker_core::records::users::Scope;
+use serde::Serialize;
+
+use super::fetch::OpenedBackup;
+use crate::data::archives::index::{index_object, read_chains};
+use crate::data::bucket::is_lost;
+
+/// The part of an application that a restore would bring back.
+#[derive(Debug, Serialize)]
+pub struct ApplicationOutcome {
+    /// The application as an argument of `pm`.
+    pub name: String,
+    /// False if the package of its current release is missing.
+    pub has_code: bool,
+    /// Its own services.
+    pub services: Vec<ServiceOutcome>,
+}
+
+/// The data of a service that a restore would bring back.
+#[derive(Debug, Serialize)]
+pub struct ServiceOutcome {
+    /// The service.
+    pub name: ServiceName,
+    /// Its copy: `backup 3`, `the archive`. None if it has no readable one.
+    pub source: Option<String>,
+    /// The time of that copy's data.
+    pub at: Option<Timestamp>,
+    /// False for a service of which the cluster cannot make backups, such as an S3 bucket.
+    pub can_have_backups: bool,
+    /// The newer copies that are missing or damaged.
+    pub lost: Vec<String>,
+}
+
+/// A copy that a restore may choose.
+struct Source {
+    name: String,
+    at: Timestamp,
+    data: SourceData,
+}
+
+enum SourceData {
+    Files(Vec<Backup>),
+    /// An object that was written after the state, which has no checksum for it.
+    Later(u32, String),
+}
+
+impl ApplicationOutcome {
+    /// One phrase for each part that would not come back as it should.
+    #[must_use]
+    pub fn faults(&self) -> Vec<String> {
+        let name = &self.name;
+        let mut faults =
+            Vec::from_iter((!self.has_code).then(|| format!("the code of `{name}` is missing")));
+        for service in &self.services {
+            let subject = format!("`{}` of `{name}`", service.name);
+            faults.extend(
+                service
+                    .lost
+                    .iter()
+                    .map(|copy| format!("{copy} of {subject} is missing or damaged")),
+            );
+            if service.can_have_backups && service.source.is_none() {
+                faults.push(format!("{subject} has no backup"));
+            }
+        }
+        faults
+    }
+}
+
+impl OpenedBackup<'_> {
+    /// Reads the newest copy of each service, and older ones if that is lost.
+    ///
+    /// # Errors
+    /// If a bucket cannot be reached.
+    pub async fn rehearse(&self) -> io::Result<Vec<ApplicationOutcome>> {
+        let (state, mut outcomes) = (self.backup.state.state(), Vec::new());
+        let mut later = Vec::new();
+        // A restore does without them too if its key may not list the bucket.
+        if let Some(bucket) = state.buckets().current {
+            let listed = self
+                .store(bucket)?
+                .unknown(&state.cluster_id(), || state.known_objects())
+                .await;
+            later.extend(listed.into_iter().flatten());
+        }
+        later.retain(|object| object.at > self.backup.created_at());
+        for application in state
+            .applications()
+            .values()
+            .filter(|application| application.serves.is_none())
+        {
+            let mut services = Vec::new();
+            for service in &application.services {
+                if ![ATTACHED, PARAMETERS].contains(&service.plugin.as_str()) {
+                    let mut outcome = self.outcome(application, &service.name, &later).await?;
+                    // A running cluster merges the files of an archive, and deletes the parts.
+                    if !outcome.lost.is_empty() {
+                        outcome = self.outcome(application, &service.name, &later).await?;
+                    }
+                    services.push(outcome);
+                }
+            }
+            let package = application
+                .current_version()
+                .and_then(|version| version.package.as_ref());
+            outcomes.push(ApplicationOutcome {
+                name: state.typed(application.id),
+                has_code: package
+                    .is_none_or(|package| !self.backup.missing.contains(&package.digest)),
+                services,
+            });
+        }
+        Ok(outcomes)
+    }
+
+    /// The copies of a service, newest first.
+    async fn sources(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+        later: &[UnknownBackup],
+    ) -> io::Result<Vec<Source>> {
+        let (state, backups) = (self.backup.state.state(), application.backups.get(service));
+        let numbers: Vec<u64> = state
+            .copies_of(application, service)
+            .iter()
+            .filter(|copy| copy.is_proven != Some(false))
+            .filter_map(|copy| copy.backup)
+            .collect();
+        let known = backups
+            .iter()
+            .flat_map(|backups| &backups.kept)
+            .filter(|backup| numbers.contains(&backup.number));
+        let mut sources = Vec::from_iter(known.map(|backup| Source {
+            name: format!("backup {}", backup.number),
+            at: backup.data_time(),
+            data: SourceData::Files(vec![backup.clone()]),
+        }));
+        let mut chain = backups.and_then(|backups| backups.archive.chains.last().cloned());
+        if let Some((bucket, object)) = index_object(state, &(application.id, service.clone())) {
+            chain = read_chains(&self.store(bucket)?, &self.sealer(), &object)
+                .await?
+                .pop()
+                .or(chain);
+        }
+        sources.extend(chain.and_then(|chain| {
+            Some(Source {
+                name: "the archive".to_owned(),
+                at: chain.files.last()?.data_time(),
+                data: SourceData::Files(chain.files),
+            })
+        }));
+        if let ((Some(workspace), Some(name)), Some(bucket)) = (
+            state.scope_names(Scope::Application(application.id)),
+            state.buckets().current,
+        ) {
+            let own = later
+                .iter()
+                .filter(|object| object.is_backup_of(workspace.as_str(), name.as_str(), service));
+            sources.extend(own.map(|object| Source {
+                name: "a later backup".to_owned(),
+                at: object.at,
+                data: SourceData::Later(bucket, object.object.clone()),
+            }));
+        }
+        sources.sort_by_key(|source| Reverse(source.at));
+        Ok(sources)
+    }
+
+    async fn outcome(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+        later: &[UnknownBackup],
+    ) -> io::Result<ServiceOutcome> {
+        let mut outcome = ServiceOutcome {
+            name: service.clone(),
+            source: None,
+            at: None,
+            can_have_backups: self
+                .backup
+                .state
+                .state()
+                .can_back_up(application.id, service),
+            lost: Vec::new(),
+        };
+        for source in self.sources(application, service, later).await? {
+            match self.verify(&source.data).await {
+                Ok(()) => {
+                    (outcome.source, outcome.at) = (Some(source.name), Some(source.at));
+                    break;
+                }
+                Err(error) if is_lost(&error) => outcome.lost.push(source.name),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(outcome)
+    }
+
+    async fn verify(&self, data: &SourceData) -> io::Result<()> {
+        let files = match data {
+            SourceData::Files(files) => files,
+            SourceData::Later(bucket, object) => {
+                return self
+                    .store(*bucket)?
+                    .bytes(object)
+                    .await?
+                    .try_for_each(async |_| Ok(()))
+                    .await;
+            }
+        };
+        let packages = self.backup.state.state().packages();
+        for Backup { place, content, .. } in files {
+            if let BackupLocation::Bucket { number, key } = place {
+                self.store(*number)?.verify(key, content).await?;
+            } else if !packages.contains_key(&content.digest)
+                || self.backup.missing.contains(&content.digest)
+            {
+                return Err(io::ErrorKind::NotFound.into());
+            }
+        }
+        Ok(())
+    }
+}
