@@ -353,6 +353,16 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
             with_connection(global, &verb, up::upgrade::run)
         }
+        Verb::Cluster(cluster::ClusterVerb::Uninstall(verb)) => {
+            wait(up::uninstall::run(&verb, global))
+        }
+        Verb::Cluster(cluster::ClusterVerb::Backup(ref verb)) if let Some(source) = &verb.check => {
+            wait(cluster::backup::check::run(
+                source,
+                verb.save.as_deref(),
+                output,
+            ))
+        }
         Verb::Cluster(verb) => with_connection(global, &verb, cluster::run),
         Verb::WhatIf(verb) => with_connection(global, &verb, what_if::run),
         Verb::Node(verb) => with_connection(global, &verb, node::run),

@@ -264,6 +264,8 @@ impl CommandError {
                 format!(
                     "log in with `pm login {url} --ca FILE`. FILE is the ca.pem of any node or, for a router, the output of `pm domain cert root`"
                 )
+            } else if is_remote(url) {
+                "check your connection, and that the machine runs its agent (`systemctl status paasmaker`), and try again".to_owned()
             } else {
                 "start a cluster on this machine with `pm dev`, or choose yours with --url or `pm login URL`".to_owned()
             };
@@ -377,9 +379,35 @@ impl DerefMut for CommandError {
     }
 }
 
+/// True unless a URL leads to this machine, where `pm dev` could run.
+fn is_remote(url: &str) -> bool {
+    let Ok(url) = reqwest::Url::parse(url) else {
+        return false;
+    };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host.parse().map_or_else(
+        |_| host.rsplit('.').next() != Some("localhost"),
+        |address: std::net::IpAddr| !address.is_loopback(),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// S6
+    #[test]
+    fn only_an_address_of_this_machine_could_be_pm_dev() {
+        let urls = [
+            "http://127.0.0.1:4250",
+            "http://[::1]:4250",
+            "http://paasmaker.localhost",
+            "https://203.0.113.7:4250",
+            "https://pm.example.test",
+        ];
+
+        assert_eq!(urls.map(is_remote), [false, false, false, true, true]);
+    }
 
     #[test]
     fn error_shows_the_action_reason_and_next_step() {

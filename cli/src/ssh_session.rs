@@ -100,6 +100,9 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         Verb::Service(ServiceVerb::Tunnel(tunnel)) => {
             return with_connection(global, tunnel, service::explain_forwarding);
         }
+        Verb::Cluster(ClusterVerb::Backup(backup)) if backup.check.is_some() => {
+            return Err(local_only_error());
+        }
         Verb::Cluster(ClusterVerb::Backup(backup)) if backup.writes_a_file() => {
             let error = refuse("the file would be deleted at the end of the session");
             return Err(error.next("redirect it: `cluster backup - > cluster.tar`"));
@@ -115,8 +118,12 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         | Verb::ManPages(_)
         | Verb::Machine
         | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))
-        | Verb::Cluster(ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_)) =>
-        {
+        | Verb::Cluster(
+            ClusterVerb::Init(_)
+            | ClusterVerb::Recover(_)
+            | ClusterVerb::Upgrade(_)
+            | ClusterVerb::Uninstall(_),
+        ) => {
             return Err(local_only_error());
         }
         _ => {}

@@ -6,6 +6,7 @@
 
 mod forwarding;
 mod other_firewalls;
+pub(crate) mod removal;
 pub(crate) mod tables;
 
 use std::collections::BTreeMap;

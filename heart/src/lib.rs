@@ -48,6 +48,7 @@ mod samples;
 pub use cluster::report::machine_load;
 pub use config::Config;
 pub use crash_point::CrashPoint;
+pub use firewall::removal::{has_enabled_forwarding, remove_firewall_rules};
 pub use machine::clock::Moment;
 pub use machine::directories::run_directories;
 pub use machine::disk_usage::{disk_fill, disk_parts};

@@ -1,6 +1,7 @@
 //! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
 
 pub(crate) mod backup;
+mod bucket;
 pub(crate) mod check;
 mod disk;
 mod encrypt;
@@ -23,7 +24,6 @@ use common::node::Role;
 use common::time::Timestamp;
 use serde::Serialize;
 
-use super::service::store;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::output::{in_future, variant_name};
@@ -68,10 +68,37 @@ pub(crate) enum ClusterVerb {
     Backup(backup::BackupArguments),
     /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
     ///
-    /// The bucket's secret key is asked for.
-    Bucket(store::StoreArguments),
+    /// The bucket's secret key is asked for. With a passphrase, everything is backed up into it now and every day, and
+    /// the lines for `pm up --restore` are printed.
+    Bucket(bucket::BucketArguments),
     /// Let this machine's pacemaker continue alone, after the majority is lost for good.
     Recover(recover::RecoverArguments),
+    /// Undo `pm up` on servers, over SSH. Their data stays, unless you name the cluster.
+    Uninstall(UninstallArguments),
+}
+
+/// Arguments of `pm cluster uninstall`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+  pm cluster uninstall root@one root@two root@three    the whole cluster; `pm up` brings it back with its data
+  pm node drain 3; pm cluster uninstall root@three     one machine of a cluster that continues
+  pm cluster uninstall root@one --delete-data NAME     also deletes the data of the cluster with this name")]
+pub(crate) struct UninstallArguments {
+    /// The servers, as `ssh` takes them [default: this machine].
+    #[arg(value_name = "USER@HOST")]
+    pub(crate) machines: Vec<String>,
+    /// Also delete all data on the servers. The name is in the first line of `pm cluster status`.
+    #[arg(long, value_name = "CLUSTER", conflicts_with = "yes")]
+    pub(crate) delete_data: Option<String>,
+    /// Skip the confirmation prompt, and keep the data.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Do not ask the cluster whether it still needs the servers, because it is broken.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// A configuration file for `ssh`, instead of ~/.ssh/config.
+    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) ssh_config: Option<PathBuf>,
 }
 
 /// Arguments of `pm cluster upgrade`.
@@ -128,12 +155,15 @@ impl JoinCommand {
 /// Runs the verbs that need a running cluster.
 pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandResult {
     match verb {
-        ClusterVerb::Init(_) | ClusterVerb::Recover(_) | ClusterVerb::Upgrade(_) => {
+        ClusterVerb::Init(_)
+        | ClusterVerb::Recover(_)
+        | ClusterVerb::Upgrade(_)
+        | ClusterVerb::Uninstall(_) => {
             unreachable!("it is dispatched with the other verbs that work on machines")
         }
         ClusterVerb::Hostname(arguments) => hostname::run(connection, arguments).await,
         ClusterVerb::Backup(arguments) => backup::run(connection, arguments).await,
-        ClusterVerb::Bucket(arguments) => store::run(connection, arguments).await,
+        ClusterVerb::Bucket(arguments) => bucket::run(connection, arguments).await,
         ClusterVerb::Status => status::run(connection).await,
         ClusterVerb::Check(arguments) => check::run(connection, arguments).await,
         ClusterVerb::Encrypt(arguments) => encrypt::run(connection, arguments).await,

@@ -1,13 +1,15 @@
-//! `pm machine`: the steps of `pm up` and `pm cluster upgrade` that run on a server, as root.
+//! `pm machine`: the steps of `pm up`, `pm cluster upgrade` and `uninstall` that run on a server, as root.
 //!
 //! The caller uploads its own `pm` first, so both ends are the same program, and this protocol has no versions. The
 //! request is a line of JSON on standard input, which keeps secrets out of the list of processes. The response is the
 //! last line of standard output. Every step can be repeated after an interruption.
 
+mod changes;
 mod facts;
 pub(crate) mod firewall;
 mod membership;
 pub(crate) mod service;
+mod uninstall;
 
 use std::io::{self, BufRead as _};
 
@@ -18,8 +20,11 @@ use heart::machine::software;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::changes::Changes;
 pub(crate) use self::facts::{MachineFacts, NodeFacts};
 pub(crate) use self::membership::find_pacemaker;
+pub(crate) use self::uninstall::DataChoice;
+use crate::connection::Connection;
 use crate::connection::access::GlobalArguments;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
@@ -59,6 +64,10 @@ pub(crate) enum Step {
     Probe { addresses: Vec<(String, u16)> },
     /// Replaces the installed program with this one, and restarts the agent.
     Upgrade,
+    /// Returns the nodes of its cluster, if its pacemaker responds.
+    ListNodes,
+    /// Undoes `pm up`, and returns phrases for what is left.
+    Uninstall(DataChoice),
 }
 
 /// The error of a step.
@@ -88,6 +97,10 @@ pub(crate) async fn run(global: &GlobalArguments) -> CommandResult {
 }
 
 async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
+    let not_recorded = |error| CommandError::file("record the changes to the machine", &error);
+    if matches!(step, Step::Install | Step::AddSoftware { .. }) {
+        Changes::begin(service::has_unit()).map_err(not_recorded)?;
+    }
     Ok(match step {
         Step::Inspect => json!(facts::inspect()?),
         Step::Install => json!(service::install(facts::node()?.is_some())?),
@@ -95,14 +108,13 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
             let missing = software::missing_packages(&names);
             json!(missing.map_err(|error| CommandError::file("look for packages", &error))?)
         }
-        Step::AddSoftware { names } => json!(
-            software::install(&names)
-                .err()
-                .map(|error| error.to_string())
-        ),
+        Step::AddSoftware { names } => match software::install(&names) {
+            Ok(packages) => json!(Changes::add_packages(packages).map_err(not_recorded)?),
+            Err(error) => json!(error.to_string()),
+        },
         Step::Create { hostname } => json!(membership::create(&hostname)?),
         Step::Restore { made, passphrase } => {
-            json!(membership::restore(made, passphrase.as_ref()).await?)
+            json!(Box::pin(membership::restore(made, passphrase.as_ref())).await?)
         }
         Step::EndRestore => json!(membership::end_restore()?),
         Step::FindPacemaker { apis, fingerprint } => {
@@ -112,6 +124,11 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
         Step::Start => json!(service::start(&facts::data_directory()?).await?),
         Step::CreateToken { name } => json!(membership::create_token(name, global).await?),
         Step::Probe { addresses } => json!(firewall::find_blocked(addresses).await),
+        Step::ListNodes => match Connection::for_node(&facts::data_directory()?, global) {
+            Ok(connection) => json!(connection.client.nodes().await.ok()),
+            Err(_) => Value::Null,
+        },
+        Step::Uninstall(choice) => json!(uninstall::run(choice).await?),
         Step::Upgrade => {
             let ports = facts::node()?
                 .map(|node| node.router_ports())

@@ -13,6 +13,7 @@ mod report;
 mod restore;
 mod server;
 mod software;
+pub(crate) mod uninstall;
 pub(crate) mod upgrade;
 
 use std::collections::BTreeSet;
@@ -29,7 +30,7 @@ use common::time::Span;
 use tokio::time::Instant;
 
 use self::restore::Restore;
-use self::server::{Server, Uploader};
+use self::server::{Server, Uploader, with_attempts};
 use super::cluster::check::CheckArguments;
 use super::cluster::init;
 use super::machine::Step;
@@ -47,7 +48,7 @@ use crate::terminal::value;
   pm up root@server1                         one machine is a complete cluster
   pm up root@one root@two root@three         three pacemakers, so that any machine may fail
   pm up --add root@four                      one more machine for the cluster that you are logged in to
-  pm up root@new --restore cluster.tar       the cluster of `pm cluster backup`, on new machines
+  pm up root@new --restore FILE              a lost cluster, from a backup or the lines of `pm cluster bucket`
 Servers need systemd, and a user who is root or may use `sudo` without a password. Running it again changes only what
 differs. By using Let's Encrypt, you agree to its terms of service.")]
 pub(crate) struct UpArguments {
@@ -78,7 +79,7 @@ pub(crate) struct UpArguments {
     /// The email address for messages from Let's Encrypt.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// Recreate the cluster from this backup, after all its machines were lost.
+    /// Recreate the cluster from this backup, or with these lines from its bucket, after all its machines were lost.
     #[arg(long, value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     restore: Option<PathBuf>,
     /// Skip the confirmation prompt of --restore.
@@ -101,61 +102,69 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> CommandResult {
     let progress = &Progress::new(Output::new(global.format));
-    let restore = arguments
-        .restore
-        .as_deref()
-        .map(Restore::open)
-        .transpose()?;
+    let mut restore = match &arguments.restore {
+        Some(path) => Some(Restore::open(path).await?),
+        None => None,
+    };
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
-    let mut destinations: Vec<Option<String>> =
-        arguments.machines.iter().cloned().map(Some).collect();
-    if destinations.is_empty() {
-        destinations.push(None);
-    }
-    let servers = destinations
-        .into_iter()
-        .map(|one| uploader.connect(one, progress));
-    let mut servers: Vec<Server<'_>> = servers.collect::<Result<_, _>>()?;
-    if let Some(restore) = &restore {
+    let mut servers = uploader.connect_all(&arguments.machines, progress).await?;
+    if let Some(restore) = &mut restore {
+        restore.resume(&servers).await?;
         restore.check(&servers, arguments, progress).await?;
     }
+    let first = Box::pin(set_up(&mut servers, restore.as_ref(), arguments, global)).await;
+    with_attempts(first, progress, async || {
+        // An interrupted step may have moved the program.
+        servers = uploader.connect_all(&arguments.machines, progress).await?;
+        Box::pin(set_up(&mut servers, restore.as_ref(), arguments, global)).await
+    })
+    .await
+}
 
-    addresses::find(&mut servers, arguments).await?;
+/// Carries out every step that the servers still need.
+async fn set_up(
+    servers: &mut [Server<'_>],
+    restore: Option<&Restore>,
+    arguments: &UpArguments,
+    global: &GlobalArguments,
+) -> CommandResult {
+    let progress = &Progress::new(Output::new(global.format));
+    addresses::find(servers, arguments).await?;
     let existing = arguments
         .add
         .then(|| Connection::open(global))
         .transpose()?;
-    check_cluster(&servers, existing.as_ref()).await?;
+    check_cluster(servers, existing.as_ref()).await?;
     if !arguments.minimal {
-        software::install(&servers, existing.as_ref(), restore.as_ref(), progress).await?;
+        software::install(servers, existing.as_ref(), restore, progress).await?;
     }
     let connection = if let Some(connection) = existing {
         connection
     } else {
-        start_first(&mut servers, arguments, restore.as_ref(), progress)?;
-        log_in(&servers, global).await?
+        start_first(servers, arguments, restore, progress)?;
+        log_in(servers, global).await?
     };
 
-    let lost = restore.as_ref().map(Restore::nodes).unwrap_or_default();
-    for server in &mut servers {
+    let lost = restore.map(Restore::nodes).unwrap_or_default();
+    for server in &mut *servers {
         if server.facts.node.is_none() {
             join(&connection, server, &lost).await?;
         }
         start(server, progress)?;
         remember(&connection.url, server)?;
     }
-    ports::check_between(&connection, &servers, &lost).await?;
-    wait_for_pacemakers(&connection, &servers).await?;
-    addresses::record(&connection, &mut servers, arguments).await?;
+    ports::check_between(&connection, servers, &lost).await?;
+    wait_for_pacemakers(&connection, servers).await?;
+    addresses::record(&connection, servers, arguments).await?;
     access::refresh(&connection.client, &connection.url).await;
 
     let hostname = names::configure(&connection, &servers[0], arguments).await?;
-    let is_complete = match &restore {
-        Some(restore) => restore.recover_data(&connection, &servers).await?,
+    let is_complete = match restore {
+        Some(restore) => restore.recover_data(&connection, servers).await?,
         None => true,
     };
-    advise_on_versions(&servers, progress);
-    ports::advise(&servers, &hostname, progress).await;
+    advise_on_versions(servers, progress);
+    ports::advise(servers, &hostname, progress).await;
     Box::pin(report::print(
         &connection,
         &servers[0],

@@ -117,3 +117,61 @@ fn final_refusal(rules: &str) -> Option<&str> {
         .then_some(handle)
     })
 }
+
+/// Deletes all exceptions.
+pub(super) fn remove_exceptions() -> io::Result<()> {
+    for tool in ["iptables", "ip6tables"]
+        .into_iter()
+        .filter(|tool| find_tool(tool).is_some())
+    {
+        // A machine without IPv6 has no such rules.
+        let rules = run_tool(tool, &["-w", "5", "-S", "FORWARD"], "").unwrap_or_default();
+        let ours = rules
+            .lines()
+            .filter(|rule| rule.ends_with(&format!(" {INTERFACE_PREFIX}+ -j ACCEPT")));
+        for rule in ours.filter_map(|rule| rule.strip_prefix("-A ")) {
+            run_tool(
+                tool,
+                &Vec::from_iter(["-w", "5", "-D"].into_iter().chain(rule.split(' '))),
+                "",
+            )?;
+        }
+    }
+    let (rules, mut table, mut chain) = (
+        run_tool("nft", &["--handle", "--terse", "list ruleset"], "")?,
+        "",
+        "",
+    );
+    for line in rules.lines().map(str::trim) {
+        let name = |prefix| Some(line.strip_prefix(prefix)?.split_once(" {")?.0);
+        (table, chain) = (
+            name("table ").unwrap_or(table),
+            name("chain ").unwrap_or(chain),
+        );
+        let exception =
+            line.split_once(&format!("ifname \"{INTERFACE_PREFIX}*\" accept # handle "));
+        if let Some(("i" | "o", handle)) = exception
+            && table != "inet firewalld"
+        {
+            run_tool(
+                "nft",
+                &[&format!("delete rule {table} {chain} handle {handle}")],
+                "",
+            )?;
+        }
+    }
+    if rules.contains("table inet firewalld")
+        && run_tool("nft", &["--terse", "list table inet firewalld"], "")?
+            .contains(INTERFACE_PREFIX)
+    {
+        run_tool(
+            "firewall-cmd",
+            &[
+                "--zone=trusted",
+                &format!("--remove-interface={INTERFACE_PREFIX}+"),
+            ],
+            "",
+        )?;
+    }
+    Ok(())
+}

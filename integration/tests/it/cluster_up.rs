@@ -128,6 +128,19 @@ async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Resu
     load.stop().await.all_answered()
 }
 
+/// S6, S8
+#[tokio::test]
+async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_trace() -> Result<()>
+{
+    let servers = Servers::boot_with(2, servers::System::WithPrograms).await?;
+    fs::create_dir_all(servers.directory().join("notes/site"))?;
+    fs::write(servers.directory().join("notes/site/index.html"), "notes")?;
+    fs::write(servers.directory().join("notes/manifest.yml"), NOTES)?;
+    let steps = "install_over_a_bad_connection needed_node_is_refused drained_node_is_uninstalled \
+                 data_stays_and_comes_back older_server_keeps_what_is_unknown";
+    servers.run_steps("uninstall.sh", ":", steps).await
+}
+
 #[tokio::test]
 async fn soak_interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
     let servers = Servers::boot(3).await?;

@@ -1,6 +1,9 @@
 //! `pm cluster backup`: backs up the running cluster to a file or to the bucket.
 
+pub(crate) mod check;
+mod lines;
 mod services;
+mod source;
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal as _, Write as _};
@@ -8,16 +11,22 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args, ValueHint};
+use common::api::buckets::Bucket;
 use common::api::cluster_backups::{
-    CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
+    ACCEPT_RISK, BucketAddress, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD,
+    END_SCHEDULE, LIST, RiskRequest,
 };
+use common::secret::Secret;
 use common::size::ByteSize;
 use common::time::Span;
 use futures_util::StreamExt as _;
 use pacemaker::ClusterBackup;
 use serde_json::json;
 
+pub(super) use self::lines::RestoreLines;
+pub(crate) use self::source::{BackupSource, CheckedBackup};
 use crate::commands::login::Secrets;
 use crate::commands::service::write_out;
 use crate::connection::Connection;
@@ -31,6 +40,7 @@ use crate::terminal::value::{self, STANDARD_STREAM, Time};
   pm cluster backup cluster.tar   writes a file, which contains the key to all secrets
   pm cluster backup --every 1d    makes one in the bucket of `pm cluster bucket`, now and every day
   pm cluster backup --every off   ends the schedule
+  pm cluster backup --check FILE  rehearses a restore with the lines of `pm cluster bucket`, without the cluster
 Backups in the bucket are locked with a passphrase, which is asked for the first time.")]
 pub(crate) struct BackupArguments {
     /// The file to write; `-` is standard output.
@@ -45,11 +55,20 @@ pub(crate) struct BackupArguments {
     /// List the backups in the bucket.
     #[arg(long, group = "what")]
     list: bool,
+    /// Read everything that a restore would, from a backup or the lines of `pm cluster bucket` [default: standard input].
+    #[arg(long, group = "what", value_name = "FILE", num_args = 0..=1, default_missing_value = STANDARD_STREAM, value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) check: Option<PathBuf>,
+    /// With --check, also write the backup with all packages to one file.
+    #[arg(long, requires = "check", conflicts_with_all = ["file", "bucket", "every", "list", "accept_risk"], value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) save: Option<PathBuf>,
+    /// Accept that the loss of one machine may cost everything, so that the status does not report it; `no` ends that.
+    #[arg(long, group = "what", value_name = "YES|NO", num_args = 0..=1, default_missing_value = "yes", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    accept_risk: Option<bool>,
     /// Choose another passphrase, for this backup and later ones.
-    #[arg(long, conflicts_with_all = ["file", "list"])]
+    #[arg(long, conflicts_with_all = ["file", "list", "check", "accept_risk"])]
     new_passphrase: bool,
     /// Do not back up the services first, but rely on their last backups.
-    #[arg(long, conflicts_with = "list")]
+    #[arg(long, conflicts_with_all = ["list", "check", "accept_risk"])]
     skip_services: bool,
 }
 
@@ -96,6 +115,16 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
             .await;
         }
         None if arguments.list => {}
+        None if let Some(is_accepted) = arguments.accept_risk => {
+            connection
+                .change(
+                    &ACCEPT_RISK,
+                    (),
+                    &RiskRequest { is_accepted },
+                    ACCEPT_RISK.action,
+                )
+                .await?;
+        }
         None if arguments.every == Some(OFF) => {
             connection
                 .change(&END_SCHEDULE, (), &(), END_SCHEDULE.action)
@@ -114,8 +143,7 @@ async fn download(
 ) -> CommandResult {
     let action = format!("back up the cluster to {}", path.display());
     let failed = |error: io::Error| CommandError::file(&action, &error);
-    let directory = path.parent().filter(|parent| *parent != Path::new(""));
-    let directory = directory.unwrap_or_else(|| Path::new("."));
+    let directory = directory_of(path);
     if path.exists() && !path.is_file() {
         return Err(CommandError::new(
             code::FILE,
@@ -148,8 +176,14 @@ async fn download(
     })
 }
 
+fn directory_of(path: &Path) -> &Path {
+    path.parent()
+        .filter(|parent| *parent != Path::new(""))
+        .unwrap_or_else(|| Path::new("."))
+}
+
 /// Reads and checks a backup.
-pub(crate) fn read(path: &Path, action: &str) -> CommandResult<ClusterBackup> {
+fn read(path: &Path, action: &str) -> CommandResult<ClusterBackup> {
     let file = File::open(path).map_err(|error| CommandError::file(action, &error))?;
     let backup = ClusterBackup::read(BufReader::new(file), None);
     backup.map_err(|error| CommandError::new(code::FILE, action, host::error_chain(&error)))
@@ -159,7 +193,7 @@ pub(crate) fn read(path: &Path, action: &str) -> CommandResult<ClusterBackup> {
 pub(crate) fn missing_packages(backup: &ClusterBackup) -> Option<String> {
     let count = Some(backup.missing_packages()).filter(|count| *count > 0)?;
     Some(format!(
-        "notice: the backup lacks {count} of the packages, because no pacemaker had them. Deploy or back up their applications again."
+        "notice: the backup lacks {count} of the packages, because no pacemaker had them or the bucket has lost them. Deploy or back up their applications again."
     ))
 }
 
@@ -173,10 +207,46 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     let request = ClusterBackupRequest {
         passphrase: should_prompt.then(prompt).transpose()?,
         every: arguments.every,
+        with_services: false,
     };
     services::prepare(connection, arguments).await?;
     connection.change(&CREATE, (), &request, ACTION).await?;
-    connection.progress.spin("uploading the backup …");
+    follow(connection).await?;
+    if should_prompt
+        && let Some(BucketAddress {
+            url,
+            endpoint,
+            region,
+            access_key,
+        }) = view(connection).await?.bucket
+    {
+        let lines = RestoreLines {
+            bucket: Bucket {
+                url,
+                endpoint,
+                region,
+                access_key,
+                secret: Secret::new(String::new()),
+            },
+            cluster: connection
+                .client
+                .cluster()
+                .await
+                .map_err(connection.failed(ACTION))?
+                .id,
+            passphrase: None,
+        };
+        connection.inform(&format!(
+            "For `pm up --restore FILE`, keep these lines outside the cluster. It asks for the secrets that you do not fill in.\n\n{}",
+            lines.reveal()
+        ));
+    }
+    Ok(())
+}
+
+/// Waits until the backup that was ordered is in the bucket and checked.
+pub(crate) async fn follow(connection: &Connection) -> CommandResult {
+    connection.progress.spin("backing up the cluster …");
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     loop {
         polls.tick().await;
@@ -190,7 +260,7 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     }
 }
 
-async fn view(connection: &Connection) -> CommandResult<ClusterBackupsView> {
+pub(crate) async fn view(connection: &Connection) -> CommandResult<ClusterBackupsView> {
     connection.get(&LIST, (), LIST.action).await
 }
 
@@ -207,8 +277,13 @@ fn describe(view: &ClusterBackupsView) -> String {
         .failure
         .as_ref()
         .map(|reason| format!(" The last one failed: {reason}"));
+    let risk = if view.is_risk_accepted {
+        " The risk of losing a machine is accepted."
+    } else {
+        ""
+    };
     format!(
-        "{}{schedule}{}",
+        "{}{schedule}{}{risk}",
         table(&["MADE", "SIZE", "OBJECT"], rows),
         failure.unwrap_or_default()
     )

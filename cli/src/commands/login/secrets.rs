@@ -70,6 +70,19 @@ impl Secrets {
     /// Reads a new password, twice if it is typed, because it is not visible.
     pub(crate) fn ask_new(&mut self, label: &str) -> CommandResult<Secret> {
         let first = self.ask(label)?;
+        self.confirm(first)
+    }
+
+    /// The same on a terminal, where the user may also type nothing.
+    pub(crate) fn ask_new_if_any(&mut self, label: &str) -> CommandResult<Option<Secret>> {
+        let typed = rpassword::prompt_password(format!("{label}: "));
+        let typed = typed.map_err(|error| CommandError::file(&self.action, &error))?;
+        (!typed.is_empty())
+            .then(|| self.confirm(Secret::new(typed)))
+            .transpose()
+    }
+
+    fn confirm(&mut self, first: Secret) -> CommandResult<Secret> {
         if io::stdin().is_terminal() && self.ask("Repeat it")? != first {
             let reason = "the two passwords are different";
             return Err(CommandError::new(code::NOT_LOGGED_IN, &self.action, reason));

@@ -20,8 +20,8 @@ pub(crate) const PROGRAMS: [&str; 2] = ["/usr/local/bin/pm", "/usr/bin/pm"];
 pub(crate) const UPLOADED: &str = "/usr/local/lib/paasmaker/pm.uploaded";
 /// The `pm` that ran before the last upgrade.
 pub(crate) const PREVIOUS: &str = "/usr/local/lib/paasmaker/pm.previous";
-const UNIT: &str = "/etc/systemd/system/paasmaker.service";
-const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
+pub(super) const UNIT: &str = "/etc/systemd/system/paasmaker.service";
+pub(super) const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
 /// The first line of a unit that may be replaced.
 const UNIT_MARKER: &str = "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
 const CONFIGURATION: &str = "/etc/paasmaker/paasmaker.yml";
@@ -48,6 +48,8 @@ pub(crate) struct InstalledProgram {
     pub(crate) version: Option<String>,
     /// True if the agent runs a copy of this very program.
     pub(crate) is_this: bool,
+    /// True if the machine has the service, even if that is stopped.
+    pub(crate) has_unit: bool,
 }
 
 pub(super) fn check_systemd() -> CommandResult {
@@ -97,6 +99,7 @@ pub(super) fn installed() -> InstalledProgram {
         .find_map(|program| Command::new(program).arg("--version").output().ok());
     let printed = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     InstalledProgram {
+        has_unit: has_unit(),
         path: program_path(),
         version: printed.and_then(|text| Some(text.trim().strip_prefix("pm ")?.to_owned())),
         is_this: running.as_deref().is_some_and(is_this_program),
@@ -136,7 +139,7 @@ pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
         let sample = include_bytes!("../../../../packaging/paasmaker.yml");
         host::write_private(Path::new(CONFIGURATION), sample).map_err(failed)?;
     }
-    if !Path::new(UNIT).exists() && !Path::new(PACKAGE_UNIT).exists() {
+    if !has_unit() {
         write_unit()?;
     }
     if is_node && target.exists() {
@@ -144,6 +147,24 @@ pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
     }
     replace_program(&current_exe, &target).map_err(failed)?;
     Ok(target)
+}
+
+pub(super) fn has_unit() -> bool {
+    Path::new(UNIT).exists() || Path::new(PACKAGE_UNIT).exists()
+}
+
+/// True if `pm up` has written the unit.
+pub(super) fn has_own_unit() -> bool {
+    fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARKER))
+}
+
+/// Removes the unit, if `pm up` has written it.
+pub(super) fn remove_unit() -> CommandResult {
+    if has_own_unit() {
+        fs::remove_file(UNIT)
+            .map_err(|error| CommandError::file(format!("remove {UNIT}"), &error))?;
+    }
+    run(Command::new("systemctl").arg("daemon-reload")).map(drop)
 }
 
 fn write_unit() -> CommandResult {
@@ -218,7 +239,7 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
     let replaced = std::env::current_exe()
         .and_then(|current_exe| replace_program(&current_exe, &program_path()));
     replaced.map_err(|error| CommandError::file("install the new pm", &error))?;
-    if fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARKER)) {
+    if has_own_unit() {
         write_unit()?;
     }
     systemctl(&["restart"])?;

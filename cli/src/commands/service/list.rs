@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use agent::now;
 use common::api::applications::ServiceView;
 use common::api::recovery::ArchiveView;
+use common::api::services::EarlierFiles;
 use common::api::services::{OrderView, SIZES};
 use common::api::standby::{ACTIVITY, DatabaseActivity};
 use common::api::{ApplicationView, NoQuery};
@@ -17,7 +18,7 @@ use serde::Serialize;
 use super::{ServiceTarget, find, recover};
 use crate::connection::Connection;
 use crate::error::CommandResult;
-use crate::terminal::output::{ago, table, until};
+use crate::terminal::output::{ago, local, table, until};
 use crate::terminal::suggestion::{typed_application, with_workspace};
 
 /// How much each service has, where its server says so.
@@ -172,6 +173,7 @@ fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
     if let Some(failure) = ended.and_then(|ended| Some((ended.at, ended.failure.as_ref()?))) {
         lines.push(format!("failed   {}: {}", ago(failure.0), failure.1));
     }
+    lines.extend(service.earlier_files.iter().map(earlier_files_line));
     if service.backups.is_empty() {
         lines.push(format!(
             "There are no backups yet; `pm service backup {} {}` makes one.",
@@ -183,16 +185,32 @@ fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
     let rows = service.backups.iter().map(|backup| {
         vec![
             backup.number.to_string(),
-            ago(backup.at),
+            ago(backup.data_time()),
             ByteSize(backup.size).to_string(),
             backup.origin(),
+            backup.location.clone().unwrap_or_default(),
             backup.expires.map(until).unwrap_or_default(),
         ]
     });
     format!(
         "{}\n{}",
         lines.join("\n"),
-        table(&["BACKUP", "MADE", "SIZE", "ORIGIN", "EXPIRES"], rows)
+        table(
+            &["BACKUP", "DATA FROM", "SIZE", "ORIGIN", "PLACE", "EXPIRES"],
+            rows
+        )
+    )
+}
+
+fn earlier_files_line(EarlierFiles { backup, command }: &EarlierFiles) -> String {
+    let swap = command
+        .as_ref()
+        .map(|command| format!(": `{command}` swaps them with the live data"));
+    format!(
+        "earlier  the server's files from {} are {}{}",
+        local(backup.data_time()),
+        backup.location.as_deref().unwrap_or_default(),
+        swap.unwrap_or_default()
     )
 }
 

@@ -97,7 +97,7 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
             backup.number,
             source.0.name,
             backup.origin(),
-            ago(backup.at)
+            ago(backup.data_time())
         );
         let into = into.map(|into| format!(" --into {into}"));
         let command = format!(

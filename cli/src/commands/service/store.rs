@@ -39,7 +39,15 @@ pub(crate) struct StoreArguments {
 }
 
 pub(crate) async fn run(connection: &Connection, arguments: &StoreArguments) -> CommandResult {
-    let client = &connection.client;
+    choose(connection, arguments).await?;
+    connection.print(&show(connection).await?, describe)
+}
+
+/// Changes where backups are kept, if the arguments ask for that. Returns the new bucket.
+pub(crate) async fn choose(
+    connection: &Connection,
+    arguments: &StoreArguments,
+) -> CommandResult<Option<Bucket>> {
     let action = "choose where backups are kept";
     let bucket = match (&arguments.bucket, &arguments.access_key) {
         (Some(url), Some(access_key)) => Some(Bucket {
@@ -52,32 +60,38 @@ pub(crate) async fn run(connection: &Connection, arguments: &StoreArguments) -> 
         _ => None,
     };
     if arguments.here || bucket.is_some() {
-        let request = BucketRequest { bucket };
+        let request = BucketRequest {
+            bucket: bucket.clone(),
+        };
         connection.change(&SET_BUCKET, (), &request, action).await?;
     }
+    Ok(bucket)
+}
+
+/// Asks where backups are kept.
+pub(crate) async fn show(connection: &Connection) -> CommandResult<StoreOutput> {
     let view = connection
         .get(&BUCKET, (), "show where backups are kept")
         .await?;
     // Pacemakers of an older release do not list unknown backups.
-    let found = client.get(&UNKNOWN, (), &NoQuery {}).await;
+    let found = connection.client.get(&UNKNOWN, (), &NoQuery {}).await;
     let UnknownBackups { unknown, failures } = found.unwrap_or_default();
     for failure in failures {
         connection.inform(&failure);
     }
-    let stored = StoreOutput { view, unknown };
-    connection.print(&stored, describe)
+    Ok(StoreOutput { view, unknown })
 }
 
 /// Describes where backups are kept, and lists unknown ones.
 #[derive(Serialize)]
-struct StoreOutput {
+pub(crate) struct StoreOutput {
     #[serde(flatten)]
     view: BucketView,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unknown: Vec<UnknownBackup>,
 }
 
-fn describe(stored: &StoreOutput) -> String {
+pub(crate) fn describe(stored: &StoreOutput) -> String {
     let location = match &stored.view.url {
         Some(url) if stored.view.keeps_versions => format!(
             "Backups are kept in {url}.\nnotice: this bucket keeps deleted objects as old versions, which are billed. Add a lifecycle rule that removes them: `NoncurrentVersionExpiration`, or at Backblaze B2, `daysFromHidingToDeleting`."

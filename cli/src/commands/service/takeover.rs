@@ -31,7 +31,21 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
     let mut services = waiting(&application);
     if target.service.is_some() || services.is_empty() {
         // If it cannot take over, the cluster says why.
-        services = vec![choose(application.clone(), target.service.as_ref(), &action)?.1];
+        let with_standby = application
+            .services
+            .iter()
+            .filter(|service| service.standby.is_some());
+        let likely = with_standby.min_by_key(|service| {
+            service
+                .standby
+                .as_ref()
+                .is_none_or(|standby| standby.trouble.is_none())
+        });
+        let name = target
+            .service
+            .as_ref()
+            .or_else(|| likely.map(|service| &service.name));
+        services = vec![choose(application.clone(), name, &action)?.1];
     }
     let warnings: Vec<String> = services.iter().filter_map(warning).collect();
     if *yes {
@@ -78,10 +92,26 @@ fn waiting(application: &ApplicationView) -> Vec<ServiceView> {
 
 fn warning(service: &ServiceView) -> Option<String> {
     let standby = service.standby.as_ref().filter(|one| one.awaits_takeover)?;
+    let place = Some(format!("on node {}", standby.primary));
+    let backups = service
+        .backups
+        .iter()
+        .chain(service.earlier_files.iter().map(|files| &files.backup));
+    let set_aside = backups.filter(|backup| backup.expires.is_some() && backup.location == place);
+    let set_aside: Vec<String> = set_aside
+        .map(|backup| format!("{} from {}", backup.origin(), ago(backup.data_time())))
+        .collect();
+    let left = (!set_aside.is_empty()).then(|| {
+        format!(
+            " This stays there until the machine is back: {}.",
+            set_aside.join(", ")
+        )
+    });
     Some(format!(
-        "The standby of `{}` has the data of {}; later writes will be missing. Workers and crons on node {} may continue until that machine is off.",
+        "The standby of `{}` has the data of {}; later writes will be missing. Workers and crons on node {} may continue until that machine is off.{}",
         service.name,
         ago(standby.at?),
-        standby.primary
+        standby.primary,
+        left.unwrap_or_default()
     ))
 }

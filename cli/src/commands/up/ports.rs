@@ -13,14 +13,19 @@ use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
+/// The attempts to connect before a firewall is blamed. A bad connection loses some too.
+const PROBES_MAX: u32 = 3;
+
 /// Fails if this machine cannot reach a server's API.
 pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> CommandResult {
     let port = node.api_port;
-    if find_blocked(vec![(server.host().to_owned(), port)])
-        .await
-        .is_empty()
-    {
-        return Ok(());
+    for _ in 0..PROBES_MAX {
+        if find_blocked(vec![(server.host().to_owned(), port)])
+            .await
+            .is_empty()
+        {
+            return Ok(());
+        }
     }
     let commands = [(port, port)]
         .into_iter()

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::api::certificates::ROUTERS_NOT_READY;
+use common::api::cluster_backups;
 use common::network::{self, is_private};
 use common::node::{Node, NodeState, Role};
 use common::public_url::RouterPorts;
@@ -89,6 +90,15 @@ pub(super) async fn print(
     let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
     let mut advice = advice(first, &nodes, hostname, arguments).await;
     advice.extend(memory_warnings(connection, &nodes).await?);
+    let backups = connection
+        .get(&cluster_backups::LIST, (), ACTION)
+        .await
+        .ok();
+    if backups.is_some_and(|view| {
+        !view.is_risk_accepted && matches!(&view.copies[..], [live] if live.nodes.len() == 1)
+    }) {
+        advice.push("Everything is on one machine. `pm cluster bucket s3://BUCKET --access-key NAME` protects you from its loss.".to_owned());
+    }
     let invitation = first_administrator_link(connection, &console).await?;
     let result = json!({
         "url": connection.url, "console": console, "hostname": hostname, "http": http, "https": https, "ssh": ssh,

@@ -6,20 +6,18 @@
 mod services;
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
+use common::api::buckets::{BucketRequest, SET_BUCKET};
+use common::api::cluster_backups::{CREATE, ClusterBackupRequest};
 use common::id::NodeId;
 use common::node::{NodeState, Role};
-use common::secret::Secret;
-use pacemaker::ClusterBackup;
 use tokio::time::Instant;
 
 use super::server::Server;
 use super::{POLL_INTERVAL, UpArguments};
-use crate::commands::cluster::backup;
-use crate::commands::login::Secrets;
+use crate::commands::cluster::backup::{self, BackupSource, CheckedBackup};
 use crate::commands::machine::{NodeFacts, Step, find_pacemaker};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
@@ -31,45 +29,48 @@ const ACTION: &str = "restore the cluster";
 /// How long the cluster may take to notice that an old node is gone.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A backup that was checked, with its passphrase.
+/// A backup that was checked.
 pub(super) struct Restore {
-    path: PathBuf,
-    backup: ClusterBackup,
-    passphrase: Option<Secret>,
-    fingerprint: common::digest::Digest,
+    source: BackupSource,
+    checked: CheckedBackup,
 }
 
 impl Restore {
-    /// Checks the whole file before any server is touched.
-    pub(super) fn open(path: &Path) -> CommandResult<Self> {
-        let action = format!("read the backup {}", path.display());
-        let backup = backup::read(path, &action)?;
-        let passphrase = backup
-            .is_locked()
-            .then(|| Secrets::new(&action).ask("Passphrase"));
-        let passphrase = passphrase.transpose()?;
-        let failed = |error: &dyn std::error::Error| {
-            CommandError::new(code::FILE, &action, host::error_chain(error))
-        };
-        let authority = backup
-            .authority(passphrase.as_ref())
-            .map_err(|error| failed(&error))?;
+    /// Checks the whole backup before any server is touched.
+    pub(super) async fn open(path: &Path) -> CommandResult<Self> {
+        let source = BackupSource::of(path)?;
         Ok(Self {
-            path: path.to_owned(),
-            fingerprint: authority.fingerprint().map_err(|error| failed(&error))?,
-            backup,
-            passphrase,
+            checked: source.open(None).await?,
+            source,
         })
+    }
+
+    /// Changes to the backup with which an interrupted run began, if the bucket has a newer one by now.
+    pub(super) async fn resume(&mut self, servers: &[Server<'_>]) -> CommandResult {
+        let begun = servers
+            .iter()
+            .find_map(|server| server.facts.node.as_ref()?.restoring);
+        if self.checked.bucket.is_some()
+            && begun.is_some_and(|at| at != self.checked.backup.created_at())
+        {
+            self.checked = self.source.open(begun).await?;
+        }
+        Ok(())
     }
 
     /// The nodes in the backup.
     pub(super) fn former_nodes(&self) -> Vec<common::node::Node> {
-        self.backup.nodes()
+        self.checked.backup.nodes()
     }
 
     /// The numbers of the nodes in the backup.
     pub(super) fn nodes(&self) -> BTreeSet<u64> {
-        self.backup.nodes().iter().map(|node| node.id.0).collect()
+        self.checked
+            .backup
+            .nodes()
+            .iter()
+            .map(|node| node.id.0)
+            .collect()
     }
 
     /// Refuses servers that are in use and a cluster that is still alive, and asks for confirmation.
@@ -86,7 +87,7 @@ impl Restore {
         };
         let has_started = used().any(|(_, node)| self.has_started_on(node));
         let is_foreign = |node: &NodeFacts| {
-            node.cluster != self.backup.cluster() || self.nodes().contains(&node.id.0)
+            node.cluster != self.checked.backup.cluster() || self.nodes().contains(&node.id.0)
         };
         if let Some((server, node)) = used().find(|(_, node)| !has_started || is_foreign(node)) {
             let reason = format!(
@@ -100,7 +101,12 @@ impl Restore {
         if !has_started {
             self.check_old_cluster_down(&servers[0]).await?;
         }
-        if let Some(notice) = backup::missing_packages(&self.backup) {
+        let skipped = self
+            .checked
+            .skipped
+            .iter()
+            .map(|reason| format!("notice: {reason}"));
+        for notice in skipped.chain(backup::missing_packages(&self.checked.backup)) {
             progress.line(&notice);
         }
         if arguments.yes {
@@ -108,7 +114,7 @@ impl Restore {
         }
         let warning = format!(
             "The cluster will be as it was {}. Those of its {} machines that do not respond will be removed, and their data restored from the newest copies.",
-            ago(self.backup.created_at()),
+            ago(self.checked.backup.created_at()),
             self.nodes().len()
         );
         confirm::ask(
@@ -120,15 +126,17 @@ impl Restore {
     }
 
     fn has_started_on(&self, node: &NodeFacts) -> bool {
-        node.restoring == Some(self.backup.created_at())
+        node.restoring == Some(self.checked.backup.created_at())
     }
 
     /// Refuses if an old pacemaker responds. A private address may only be reachable from the server.
     async fn check_old_cluster_down(&self, server: &Server<'_>) -> CommandResult {
-        let mut nodes = self.backup.nodes();
+        let mut nodes = self.checked.backup.nodes();
         nodes.retain(|node| node.description.roles.contains(&Role::Pacemaker));
         let apis: Vec<String> = nodes.into_iter().map(|node| node.description.api).collect();
-        let fingerprint = self.fingerprint.clone();
+        let fingerprint = self.checked.authority.fingerprint();
+        let fingerprint =
+            fingerprint.map_err(|error| CommandError::failed(ACTION, host::error_chain(&error)))?;
         let from_client = find_pacemaker(&apis, &fingerprint).await;
         let from_server: Option<String> =
             server.run_step(&Step::FindPacemaker { apis, fingerprint })?;
@@ -144,8 +152,14 @@ impl Restore {
 
     /// Makes a server the first node.
     pub(super) fn send_to(&self, server: &Server<'_>) -> CommandResult {
-        let file = File::open(&self.path).map_err(|error| CommandError::file(ACTION, &error))?;
-        let (backup_time, passphrase) = (self.backup.created_at(), self.passphrase.clone());
+        let file = self
+            .checked
+            .file()
+            .map_err(|error| CommandError::file(ACTION, &error))?;
+        let (backup_time, passphrase) = (
+            self.checked.backup.created_at(),
+            self.checked.passphrase.clone(),
+        );
         server.run_step_with(
             &Step::Restore {
                 made: backup_time,
@@ -162,6 +176,18 @@ impl Restore {
         connection: &Connection,
         servers: &[Server<'_>],
     ) -> CommandResult<bool> {
+        // The bucket may have got another key since the backup.
+        let request = BucketRequest {
+            bucket: self.checked.bucket.clone(),
+        };
+        if request.bucket.is_some()
+            && let Err(error) = connection.change(&SET_BUCKET, (), &request, ACTION).await
+        {
+            connection.warn(format!(
+                "the cluster keeps its own key for the bucket: {}",
+                error.reason
+            ));
+        }
         for node in self.lost_nodes(connection).await? {
             connection.inform(&format!("removing the lost node {node}"));
             let removed = connection
@@ -170,9 +196,16 @@ impl Restore {
                 .await;
             removed.map_err(connection.failed(format!("remove node {node}")))?;
         }
-        let is_complete = services::restore_missing(connection, self.backup.created_at()).await?;
+        let is_complete =
+            services::restore_missing(connection, self.checked.backup.created_at()).await?;
         for server in servers.iter().filter(|_| is_complete) {
             server.run_step::<()>(&Step::EndRestore)?;
+        }
+        if is_complete && let Err(error) = resume_backups(connection).await {
+            connection.warn(format!(
+                "could not back up the restored cluster: {}",
+                error.reason
+            ));
         }
         Ok(is_complete)
     }
@@ -199,4 +232,18 @@ impl Restore {
             tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
         }
     }
+}
+
+/// Makes the first backup of the restored cluster, if it has a schedule. Its state does not list the one it came from.
+async fn resume_backups(connection: &Connection) -> CommandResult {
+    if backup::view(connection).await?.every.is_none() {
+        return Ok(());
+    }
+    let request = ClusterBackupRequest {
+        passphrase: None,
+        every: None,
+        with_services: false,
+    };
+    connection.change(&CREATE, (), &request, ACTION).await?;
+    backup::follow(connection).await
 }

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use common::digest::Digest;
 use common::launch::quoted;
@@ -26,6 +27,32 @@ const ENVIRONMENT: &str =
 const CURRENT_EXE: &str = "/proc/self/exe";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
+
+/// The repetitions of work whose connection has failed, and the pause before each.
+const REPETITIONS_MAX: u32 = 3;
+const REPETITION_DELAY: Duration = Duration::from_secs(3);
+
+/// Repeats work whose `first` outcome is a failed connection.
+pub(super) async fn with_attempts<T>(
+    first: CommandResult<T>,
+    progress: &Progress,
+    mut again: impl AsyncFnMut() -> CommandResult<T>,
+) -> CommandResult<T> {
+    let (mut outcome, mut repetitions) = (first, 0..REPETITIONS_MAX);
+    loop {
+        match outcome {
+            Err(error) if error.code == code::UNREACHABLE && repetitions.next().is_some() => {
+                progress.line(&format!("notice: trying again: {}", error.reason));
+            }
+            Err(error) if error.code == code::UNREACHABLE => {
+                return Err(error.next("check the connection, and run the same command again: it continues where it stopped"));
+            }
+            ended => return ended,
+        }
+        tokio::time::sleep_until(tokio::time::Instant::now() + REPETITION_DELAY).await;
+        outcome = again().await;
+    }
+}
 
 /// Brings this program to servers.
 pub(super) struct Uploader {
@@ -68,8 +95,26 @@ impl Uploader {
         })
     }
 
+    /// Connects to these machines, or if there are none, to this one.
+    pub(super) async fn connect_all(
+        &self,
+        machines: &[String],
+        progress: &Progress,
+    ) -> CommandResult<Vec<Server<'_>>> {
+        let destinations = machines
+            .iter()
+            .cloned()
+            .map(Some)
+            .chain(machines.is_empty().then_some(None));
+        let mut servers = Vec::new();
+        for destination in destinations {
+            servers.push(self.connect(destination, progress).await?);
+        }
+        Ok(servers)
+    }
+
     /// Connects to a machine, uploads this program unless it is there, and inspects the machine.
-    pub(super) fn connect(
+    pub(super) async fn connect(
         &self,
         destination: Option<String>,
         progress: &Progress,
@@ -108,7 +153,11 @@ impl Uploader {
         }
         let program = match value(self.digest.as_str()) {
             Some(path) => path.into(),
-            None => self.upload(&shell, progress, &action)?,
+            None => {
+                // The first connection is not repeated: a wrong key must not get the user banned.
+                let upload = || self.upload(&shell, progress, &action);
+                with_attempts(upload(), progress, async || upload()).await?
+            }
         };
         Ok(Server {
             facts: shell.run_step(&program, &Step::Inspect, io::empty())?,

@@ -39,7 +39,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
         return Err(error.next("`pm cluster status` says what to do"));
     }
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
-    let mut servers = connect_all(connection, &uploader, &before, arguments)?;
+    let mut servers = connect_all(connection, &uploader, &before, arguments).await?;
     servers.retain(|(_, server)| !server.is_up_to_date());
     check_no_downgrade(&before, &servers)?;
     record_progress(connection, Some(&expected))?;
@@ -111,14 +111,14 @@ fn record_progress(connection: &Connection, expected: Option<&HealthyInstances>)
 }
 
 /// Reaches every node before any is changed.
-fn connect_all<'a>(
+async fn connect_all<'a>(
     connection: &Connection,
     uploader: &'a Uploader,
     health: &ClusterHealth,
     arguments: &UpgradeArguments,
 ) -> CommandResult<Vec<(NodeId, Server<'a>)>> {
-    let connect = |destination| {
-        let server = uploader.connect(destination, &connection.progress)?;
+    let connect = async |destination| {
+        let server = uploader.connect(destination, &connection.progress).await?;
         let node = server
             .facts
             .node
@@ -130,8 +130,10 @@ fn connect_all<'a>(
             .id;
         Ok::<_, CommandError>((node, server))
     };
-    let named = arguments.machines.iter().cloned().map(Some).map(connect);
-    let mut servers: Vec<_> = named.collect::<Result<_, _>>()?;
+    let mut servers = Vec::new();
+    for machine in &arguments.machines {
+        servers.push(connect(Some(machine.clone())).await?);
+    }
     let login = Logins::load()?.get(&connection.url).cloned();
     for node in &health.nodes {
         if servers.iter().all(|(reached, _)| *reached != node.id) {
@@ -143,6 +145,7 @@ fn connect_all<'a>(
                 node.id
             );
             let (reached, server) = connect(known.unwrap_or_else(|| default_destination(node)))
+                .await
                 .map_err(|error| error.next(&advice))?;
             if reached != node.id {
                 return Err(

@@ -2,6 +2,7 @@
 //!
 //! The test runs the commands that the messages suggest.
 
+mod one_server;
 mod rows;
 mod standbys;
 
@@ -255,6 +256,19 @@ async fn lose_machine(servers: &Servers, all: &[Counter]) -> Result<()> {
     })
     .await?;
     ensure!(!advice.contains("gets requests"), "{advice}");
+    // S7: the application itself may run on another machine.
+    let linked = servers.run("pm why network").await?;
+    ensure_contains(
+        &linked,
+        &[
+            "the data of `db` is on node 3",
+            "`pm service restore network db`",
+        ],
+    )?;
+    ensure!(
+        !linked.contains("state: running") && !linked.contains("add a node"),
+        "{linked}"
+    );
     let removed = eventually("the node is removed", async || {
         run_suggested(&servers.computer(), &advice, "pm node remove")
             .await

@@ -18,8 +18,6 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::suggestion::typed_application;
 
-/// How the name of an object begins that belongs to an archive, and is no backup by itself.
-const ARCHIVE_PART: &str = "0-";
 /// The restores that are followed at once. The cluster decides how many of them run.
 const CONCURRENCY: usize = 16;
 
@@ -78,12 +76,12 @@ impl LostService<'_> {
         let (connection, application, name) =
             (self.connection, self.application, &self.service.name);
         let action = format!("restore `{name}` of `{}`", application.name);
-        let folder = format!("/{}/{}/{name}/", application.workspace, application.name);
         let newest = unknown.iter().find(|backup| {
-            backup
-                .object
-                .split_once(&folder)
-                .is_some_and(|(_, file)| !file.starts_with(ARCHIVE_PART))
+            backup.is_backup_of(
+                application.workspace.as_str(),
+                application.name.as_str(),
+                name,
+            )
         });
         let adopted = match newest {
             Some(backup) => self.report(self.adopt(backup, &action).await)?,

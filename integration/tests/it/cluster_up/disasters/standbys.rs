@@ -51,17 +51,84 @@ async fn soak_every_copy_is_intact_after_each_fault_of_either_machine() -> Resul
     run(&rows, &events.collect::<Vec<_>>()).await
 }
 
-/// The first row is SQLite. Machine 1 only routes, so the data is on the other two.
-async fn run(rows: &[Row], events: &[(Victim, Fault)]) -> Result<()> {
+/// S4, S5
+#[tokio::test]
+async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
+    require(&[need::MARIADB]);
+    let (mut cluster, all) = start(&[Row::Sqlite, Row::Mariadb]).await?;
+    let mut first_losses = None;
+    for machine in [2, 3] {
+        let mut faults = Faults::default();
+        for_all(&all, async |counter| {
+            counter.write().await.and(counter.await_copy().await)
+        })
+        .await?;
+        for_all(&all, Counter::write).await?;
+        let written = Vec::from_iter(
+            all.iter()
+                .map(|counter| counter.acknowledged.borrow().clone()),
+        );
+        faults
+            .inject(&mut cluster, machine, Fault::PowerCut)
+            .await?;
+        first_losses.get_or_insert_with(|| (wall_clock(), written));
+        for_all(&all, take_over).await?;
+        if machine == 3 {
+            for_all(&all, async |counter| {
+                ensure_contains(&counter.service("show").await?, &["which is away"])
+            })
+            .await?;
+        }
+        faults.repair(&mut cluster)?;
+        for_all(&all, await_return).await?;
+    }
+
+    let (cut, written) = first_losses.context("a power cut")?;
+    for (counter, numbers) in all.iter().zip(written) {
+        let service: ServiceView =
+            serde_json::from_str(&counter.service("show --format json").await?)?;
+        let copies = service.backups.iter().filter_map(|backup| {
+            Some((
+                backup,
+                format!(
+                    "pm service restore {} --swap {}",
+                    counter.target,
+                    backup.copy.as_ref()?.name
+                ),
+            ))
+        });
+        let files = service
+            .earlier_files
+            .iter()
+            .filter_map(|files| Some((&files.backup, files.command.clone()?)));
+        let found: Vec<_> = copies.chain(files).collect();
+        let [_, (first, command)] = &found[..] else {
+            anyhow::bail!("both machines' data is listed: {service:#?}");
+        };
+        ensure!(
+            first.data_time().0.abs_diff(cut.0) < 5_000,
+            "{first:?} is not from {cut}"
+        );
+
+        run_suggested(&counter.computer, command, "pm service restore").await?;
+
+        counter.acknowledged.replace(numbers);
+        counter.has_all_up_to(u32::MAX).await?;
+    }
+    cluster.mark_passed();
+    Ok(())
+}
+
+/// The first row is SQLite. Machine 1 only routes, so the data is on machine 2, and its standby on machine 3.
+async fn start(rows: &[Row]) -> Result<(NamespaceCluster, Vec<Counter>)> {
     require(&[need::BUSYBOX, need::SQLITE]);
-    let mut cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
+    let cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
     let computer = computer_of(&cluster)?;
     computer.run("pm node drain 1").await?;
     let mut all = Vec::new();
     for row in rows {
         all.push(Counter::deploy((&computer, cluster.router(1)), *row, "").await?);
     }
-    let mut machines = [2, 3];
     let first = u8::try_from(cluster.node(2)?.0)?;
     computer.run(BALLAST).await?;
     for_all(&all, async |one| {
@@ -70,7 +137,11 @@ async fn run(rows: &[Row], events: &[(Victim, Fault)]) -> Result<()> {
         ensure_contains(&one.service("standby").await?, &["has all writes before"])
     })
     .await?;
+    Ok((cluster, all))
+}
 
+async fn run(rows: &[Row], events: &[(Victim, Fault)]) -> Result<()> {
+    let ((mut cluster, all), mut machines) = (start(rows).await?, [2, 3]);
     for event in events {
         let started = Instant::now();
         let outcome = lose_primary(&mut cluster, &all, machines, *event).await;
@@ -128,14 +199,23 @@ async fn lose_primary(
 
     of_primary.repair(cluster)?;
     for_all(all, async |one| {
-        one.until("the old machine is the standby", |service| {
-            service.standby.as_ref().is_some_and(|one| one.at.is_some())
-        })
-        .await?;
+        await_return(one).await?;
         one.has_all_up_to(u32::MAX).await?;
         check_rescue(one).await
     })
     .await
+}
+
+async fn await_return(counter: &Counter) -> Result<()> {
+    let has_copy = |service: &ServiceView| {
+        service
+            .standby
+            .as_ref()
+            .is_some_and(|standby| standby.at.is_some())
+    };
+    counter
+        .until("the old machine is the standby", has_copy)
+        .await
 }
 
 async fn while_all_write<T>(all: &[Counter], event: impl Future<Output = T>) -> T {

@@ -1,0 +1,99 @@
+//! `pm cluster backup --check`: rehearses a restore, without the cluster.
+
+use std::io;
+use std::path::Path;
+
+use pacemaker::{ApplicationOutcome, OpenedBackup};
+use serde_json::json;
+
+use super::source::{BackupSource, CheckedBackup};
+use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::output::{Output, ago, local, table};
+
+const ACTION: &str = "check the backup of the cluster";
+
+/// Reads what a restore would read, and says what it would bring back. Writes the backup to `copy`, if that is given.
+pub(crate) async fn run(source: &Path, copy: Option<&Path>, output: Output) -> CommandResult {
+    let mut checked = BackupSource::of(source)?.open(None).await?;
+    let opened = OpenedBackup {
+        backup: &mut checked.backup,
+        authority: &checked.authority,
+        bucket: checked.bucket.as_ref(),
+    };
+    let applications = opened.rehearse().await;
+    let applications = applications
+        .map_err(|error| CommandError::new(code::FILE, ACTION, host::error_chain(&error)))?;
+    if let Some(path) = copy {
+        save(&checked, path)
+            .map_err(|error| CommandError::file(format!("write {}", path.display()), &error))?;
+    }
+    let (backup, mut problems) = (&checked.backup, checked.skipped.clone());
+    problems.extend(applications.iter().flat_map(ApplicationOutcome::faults));
+    problems.extend((backup.missing_packages() > 0).then(|| {
+        format!(
+            "{} packages are missing or damaged",
+            backup.missing_packages()
+        )
+    }));
+    let (cluster, at) = (backup.cluster(), backup.created_at());
+    let result =
+        json!({ "cluster": cluster, "at": at, "applications": applications, "problems": problems });
+    output.result(&result, |_| {
+        let problems: Vec<String> = problems.iter().map(|problem| format!("problem: {}", host::printable(problem))).collect();
+        format!(
+            "Cluster {cluster} would come back with the code, settings, secrets and users of {} ({}).\n\n{}\n{}",
+            local(at),
+            ago(at),
+            table(&["APPLICATION", "PART", "FROM", "DATA OF"], applications.iter().flat_map(rows)),
+            if problems.is_empty() { "Everything was read, and can be restored.".to_owned() } else { problems.join("\n") }
+        )
+    })?;
+    problems
+        .is_empty()
+        .then_some(())
+        .ok_or_else(CommandError::problems_found)
+}
+
+fn rows(application: &ApplicationOutcome) -> Vec<Vec<String>> {
+    let row = |part: &str, source: &str, time: String| {
+        vec![
+            application.name.clone(),
+            part.to_owned(),
+            source.to_owned(),
+            time,
+        ]
+    };
+    let code = row(
+        "code",
+        if application.has_code {
+            "the cluster's backup"
+        } else {
+            "nowhere"
+        },
+        String::new(),
+    );
+    let services = application.services.iter().map(|service| {
+        let nothing = if service.can_have_backups {
+            "nowhere"
+        } else {
+            "not backed up by the cluster"
+        };
+        let time = service.at.map(|at| format!("{} ({})", local(at), ago(at)));
+        row(
+            service.name.as_str(),
+            service.source.as_deref().unwrap_or(nothing),
+            time.unwrap_or_default(),
+        )
+    });
+    [code].into_iter().chain(services).collect()
+}
+
+/// Replaces a file only when the new one is complete.
+fn save(checked: &CheckedBackup, path: &Path) -> io::Result<()> {
+    let directory = super::directory_of(path);
+    let mut partial = tempfile::NamedTempFile::new_in(directory)?;
+    io::copy(&mut checked.file()?, &mut partial)?;
+    partial.as_file().sync_all()?;
+    partial.persist(path)?;
+    host::sync_directory(directory)
+}

@@ -1,0 +1,134 @@
+//! The few lines with which a cluster is restored from its bucket. They have the form of a `.env` file.
+
+use std::collections::BTreeMap;
+
+use common::api::buckets::Bucket;
+use common::secret::Secret;
+use node::dotenv;
+
+use crate::commands::login::Secrets;
+use crate::error::{CommandError, CommandResult, code};
+
+/// The most that a file with the lines may have. They take a few hundred bytes, and people add notes.
+pub(super) const LINES_MAX_BYTES: u64 = 64 * 1024;
+
+/// Everything that a restore needs.
+#[derive(Debug)]
+pub(crate) struct RestoreLines {
+    pub(crate) bucket: Bucket,
+    pub(crate) cluster: String,
+    pub(crate) passphrase: Option<Secret>,
+}
+
+impl RestoreLines {
+    /// Reads the lines as people save them. Asks for the bucket's secret key if it is left out.
+    pub(super) fn parse(bytes: &[u8], action: &str) -> CommandResult<Self> {
+        let refuse = |reason: String| {
+            CommandError::new(
+                code::FILE,
+                action,
+                format!("it is neither a backup nor the lines of `pm cluster bucket`: {reason}"),
+            )
+            .next("if you have compressed a backup, unpack it first")
+        };
+        let text = common::text::decode(bytes).map_err(|error| refuse(error.to_string()))?;
+        let parsed = dotenv::parse(&text)
+            .map_err(|error| refuse(error.to_string()))?
+            .variables
+            .into_iter();
+        let values: BTreeMap<String, String> = parsed
+            .map(|(name, value)| (name.as_str().to_ascii_uppercase(), value))
+            .collect();
+        let optional = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
+        let required =
+            |name: &str| optional(name).ok_or_else(|| refuse(format!("`{name}` is missing")));
+        let (url, access_key, cluster) = (
+            required("BUCKET")?,
+            required("ACCESS_KEY")?,
+            required("CLUSTER")?,
+        );
+        let secret = match optional("SECRET_KEY") {
+            Some(secret) => Secret::new(secret),
+            None => Secrets::new(action).ask(&format!("Secret key of {access_key}"))?,
+        };
+        Ok(Self {
+            bucket: Bucket {
+                url,
+                endpoint: optional("ENDPOINT"),
+                region: optional("REGION"),
+                access_key,
+                secret,
+            },
+            cluster,
+            passphrase: optional("PASSPHRASE").map(Secret::new),
+        })
+    }
+
+    /// The text, with its secrets.
+    pub(crate) fn reveal(&self) -> String {
+        let Bucket {
+            url,
+            endpoint,
+            region,
+            access_key,
+            secret,
+        } = &self.bucket;
+        let lines = [
+            ("BUCKET", Some(url.as_str())),
+            ("ENDPOINT", endpoint.as_deref()),
+            ("REGION", region.as_deref()),
+            ("ACCESS_KEY", Some(access_key.as_str())),
+            ("SECRET_KEY", Some(secret.reveal())),
+            ("CLUSTER", Some(self.cluster.as_str())),
+            (
+                "PASSPHRASE",
+                Some(self.passphrase.as_ref().map_or("", Secret::reveal)),
+            ),
+        ];
+        dotenv::write(
+            lines
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?))),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_read_as_people_save_them() {
+        let text = "BUCKET=s3://backups/one\nACCESS_KEY=me\nSECRET_KEY=a/b+c\nCLUSTER=c1\nPASSPHRASE=\"it's #1, é $HOME\"\n";
+        let lines = RestoreLines::parse(text.as_bytes(), "read").unwrap();
+        assert_eq!(
+            lines.passphrase.as_ref().unwrap().reveal(),
+            "it's #1, é $HOME"
+        );
+        let printed = lines.reveal();
+        let utf16: Vec<u8> = format!("\u{feff}{printed}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+
+        for saved in [
+            printed.replace('\n', "\r\n").into_bytes(),
+            format!("# Our cluster\n\n  {}", printed.replace('\n', "\n  ")).into_bytes(),
+            printed.replace("BUCKET=", "bucket = ").into_bytes(),
+            utf16,
+        ] {
+            assert_eq!(
+                RestoreLines::parse(&saved, "read").unwrap().reveal(),
+                printed
+            );
+        }
+        assert!(!format!("{lines:?}").contains("a/b+c"));
+        let error = RestoreLines::parse(printed.replace("CLUSTER", "OTHER").as_bytes(), "read")
+            .unwrap_err();
+        assert!(
+            error.reason.contains("`CLUSTER` is missing"),
+            "{}",
+            error.reason
+        );
+    }
+}

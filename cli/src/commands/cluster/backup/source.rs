@@ -1,0 +1,180 @@
+//! Turns what a user has, a file or the lines for a bucket, into one checked file with all packages.
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal as _, Read as _, Seek as _};
+use std::path::{Path, PathBuf};
+
+use common::api::buckets::Bucket;
+use common::secret::Secret;
+use common::time::Timestamp;
+use pacemaker::{Authority, BackupError, ClusterBackup, ClusterFolder, OpenedBackup};
+
+use super::lines::{LINES_MAX_BYTES, RestoreLines};
+use crate::commands::login::Secrets;
+use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::progress::write_stderr;
+use crate::terminal::value::STANDARD_STREAM;
+
+/// The name of the first file in a backup, with which its bytes begin.
+const FIRST_NAME: &[u8] = b"cluster.json\0";
+
+/// A backup that was read and opened.
+pub(crate) struct CheckedBackup {
+    file: File,
+    pub(crate) backup: ClusterBackup,
+    pub(crate) authority: Authority,
+    pub(crate) passphrase: Option<Secret>,
+    /// The bucket that it came from, with the key that the user has now.
+    pub(crate) bucket: Option<Bucket>,
+    /// The newer backups in the bucket that are damaged, with the reasons.
+    pub(crate) skipped: Vec<String>,
+}
+
+/// A place with backups.
+pub(crate) struct BackupSource {
+    action: String,
+    place: Place,
+}
+
+enum Place {
+    File(PathBuf),
+    Bucket(RestoreLines),
+}
+
+impl BackupSource {
+    /// Looks at the beginning of a file. Standard input can only have the lines.
+    pub(crate) fn of(path: &Path) -> CommandResult<Self> {
+        let (action, mut start) = (format!("read the backup {}", path.display()), Vec::new());
+        let is_piped = path == Path::new(STANDARD_STREAM);
+        if is_piped && io::stdin().is_terminal() {
+            write_stderr("Paste the lines of `pm cluster bucket`, and press Ctrl-D.");
+        }
+        let read = if is_piped {
+            io::stdin().take(LINES_MAX_BYTES).read_to_end(&mut start)
+        } else {
+            File::open(path).and_then(|file| file.take(LINES_MAX_BYTES).read_to_end(&mut start))
+        };
+        read.map_err(|error| CommandError::file(&action, &error))?;
+        let place = if start.starts_with(FIRST_NAME) && !is_piped {
+            Place::File(path.to_owned())
+        } else {
+            Place::Bucket(RestoreLines::parse(&start, &action)?)
+        };
+        Ok(Self { action, place })
+    }
+
+    /// Reads and checks the backup. In a bucket, that is the one from this time, or else the newest that is intact.
+    pub(crate) async fn open(&self, at: Option<Timestamp>) -> CommandResult<CheckedBackup> {
+        let lines = match &self.place {
+            Place::File(path) => {
+                let file =
+                    File::open(path).map_err(|error| CommandError::file(&self.action, &error))?;
+                let backup = ClusterBackup::read(BufReader::new(&file), None)
+                    .map_err(|error| self.failed(&error))?;
+                return self.unlock(file, backup, None).await;
+            }
+            Place::Bucket(lines) => lines,
+        };
+        let folder = ClusterFolder::open(&lines.bucket, &lines.cluster)
+            .map_err(|error| self.failed(&error))?;
+        let (mut archives, mut skipped) = (
+            folder
+                .archives()
+                .await
+                .map_err(|error| self.failed(&error))?,
+            Vec::new(),
+        );
+        if let Some(wanted) = at
+            .map(|at| folder.archive_of(at))
+            .filter(|wanted| archives.contains(wanted))
+        {
+            archives = vec![wanted];
+        }
+        for archive in archives {
+            let download = async {
+                let mut file = temporary_file()?;
+                folder.download(&archive, &mut file).await?;
+                file.rewind().map(|()| file)
+            };
+            let file = download.await.map_err(|error| self.failed(&error))?;
+            match ClusterBackup::read(BufReader::new(&file), None) {
+                Ok(backup) => {
+                    return Ok(CheckedBackup {
+                        skipped,
+                        ..self.unlock(file, backup, Some(lines)).await?
+                    });
+                }
+                Err(error @ BackupError::Format(_)) => return Err(self.failed(&error)),
+                Err(error) => skipped.push(format!(
+                    "`{archive}` cannot be used: {}",
+                    host::error_chain(&error)
+                )),
+            }
+        }
+        skipped.insert(
+            0,
+            format!(
+                "{} has no usable backup of cluster {}",
+                lines.bucket.url, lines.cluster
+            ),
+        );
+        Err(CommandError::new(
+            code::NOT_FOUND,
+            &self.action,
+            skipped.join("\n"),
+        ))
+    }
+
+    /// Opens the backup's secrets, and adds the packages that are next to it in a bucket.
+    async fn unlock(
+        &self,
+        file: File,
+        mut backup: ClusterBackup,
+        lines: Option<&RestoreLines>,
+    ) -> CommandResult<CheckedBackup> {
+        let passphrase = match lines.and_then(|lines| lines.passphrase.clone()) {
+            None if backup.is_locked() => Some(Secrets::new(&self.action).ask("Passphrase")?),
+            given => given,
+        };
+        let authority = backup
+            .authority(passphrase.as_ref())
+            .map_err(|error| self.failed(&error))?;
+        let bucket = lines.map(|lines| lines.bucket.clone());
+        let mut opened = OpenedBackup {
+            backup: &mut backup,
+            authority: &authority,
+            bucket: bucket.as_ref(),
+        };
+        let file = opened
+            .complete(file, temporary_file)
+            .await
+            .map_err(|error| self.failed(&error))?;
+        Ok(CheckedBackup {
+            file,
+            backup,
+            authority,
+            passphrase,
+            bucket,
+            skipped: Vec::new(),
+        })
+    }
+
+    fn failed(&self, error: &dyn std::error::Error) -> CommandError {
+        CommandError::new(code::FILE, &self.action, host::error_chain(error))
+    }
+}
+
+impl CheckedBackup {
+    /// The file, from its beginning.
+    pub(crate) fn file(&self) -> io::Result<&File> {
+        (&self.file).rewind().map(|()| &self.file)
+    }
+}
+
+/// A file without a name. It may be large, and `/tmp` is often in memory.
+fn temporary_file() -> io::Result<File> {
+    match std::env::var_os("TMPDIR") {
+        Some(_) => tempfile::tempfile(),
+        None => tempfile::tempfile_in("/var/tmp").or_else(|_| tempfile::tempfile()),
+    }
+}

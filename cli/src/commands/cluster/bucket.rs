@@ -1,0 +1,119 @@
+//! `pm cluster bucket`: chooses a bucket, and backs up everything into it.
+
+use std::io::{self, IsTerminal as _};
+
+use clap::Args;
+use common::api::buckets::Bucket;
+use common::api::cluster_backups::{CREATE, ClusterBackupRequest};
+use common::protocol::Feature;
+use common::secret::Secret;
+use common::time::Span;
+use serde::Serialize;
+
+use super::backup::{self, RestoreLines};
+use crate::commands::login::Secrets;
+use crate::commands::service::store::{self, StoreArguments, StoreOutput};
+use crate::connection::Connection;
+use crate::error::CommandResult;
+
+const ACTION: &str = "back up the cluster into its bucket";
+/// The schedule of a cluster that has none yet.
+const DAILY: Span = Span::seconds(24 * 3_600);
+
+/// Arguments of `pm cluster bucket`.
+#[derive(Debug, Args)]
+pub(crate) struct BucketArguments {
+    #[command(flatten)]
+    store: StoreArguments,
+    /// Read the passphrase for the cluster's backups from standard input, on the line after the secret key.
+    #[arg(long, requires = "bucket")]
+    passphrase_stdin: bool,
+}
+
+/// The result, as JSON for programs.
+#[derive(Serialize)]
+struct BucketOutput {
+    #[serde(flatten)]
+    store: StoreOutput,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore_lines: Option<String>,
+}
+
+pub(super) async fn run(connection: &Connection, arguments: &BucketArguments) -> CommandResult {
+    let lines = match store::choose(connection, &arguments.store).await? {
+        Some(bucket) => order_backups(connection, arguments, bucket).await?,
+        None => None,
+    };
+    // The lines are needed even if a part of the first backup fails.
+    let outcome = match lines {
+        Some(_) => backup::follow(connection).await,
+        None => Ok(()),
+    };
+    let output = BucketOutput {
+        store: store::show(connection).await?,
+        restore_lines: lines.map(|lines| lines.reveal()),
+    };
+    connection.print(&output, |output| {
+        let lines = output.restore_lines.as_ref().map(|lines| {
+            format!("\nKeep these lines in a file outside the cluster, where nobody else can read them. `pm up --restore FILE` needs\nnothing else, and `pm cluster backup --check FILE` rehearses that.\n\n{lines}")
+        });
+        store::describe(&output.store) + &lines.unwrap_or_default()
+    })?;
+    outcome
+}
+
+/// Schedules the backups of the cluster, if the user gives a passphrase.
+async fn order_backups(
+    connection: &Connection,
+    arguments: &BucketArguments,
+    bucket: Bucket,
+) -> CommandResult<Option<RestoreLines>> {
+    let view = backup::view(connection).await?;
+    // `pm dev` cannot be restored, and older clusters do not back up their services for it.
+    let status = connection
+        .client
+        .cluster_status()
+        .await
+        .map_err(connection.failed(ACTION))?;
+    let is_able =
+        !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
+    let passphrase = if is_able {
+        ask_passphrase(connection, arguments)?
+    } else {
+        None
+    };
+    let Some(passphrase) = passphrase else {
+        if view.every.is_none() {
+            connection.inform("notice: a restore also needs a backup of the cluster itself: `pm cluster backup --every 1d` makes them");
+        } else {
+            connection.inform("notice: put this bucket and its key into the lines that you keep for `pm up --restore`");
+        }
+        return Ok(None);
+    };
+    let request = ClusterBackupRequest {
+        passphrase: Some(passphrase.clone()),
+        every: view.every.or(Some(DAILY)),
+        with_services: true,
+    };
+    connection.change(&CREATE, (), &request, ACTION).await?;
+    Ok(Some(RestoreLines {
+        bucket,
+        cluster: status.id,
+        passphrase: Some(passphrase),
+    }))
+}
+
+fn ask_passphrase(
+    connection: &Connection,
+    arguments: &BucketArguments,
+) -> CommandResult<Option<Secret>> {
+    let mut secrets = Secrets::new(ACTION);
+    if io::stdin().is_terminal() {
+        connection.inform("Choose a passphrase for the backups of the cluster itself, or press Enter to leave them as they are.");
+        return secrets.ask_new_if_any("Passphrase");
+    }
+    arguments
+        .passphrase_stdin
+        .then(|| secrets.ask("Passphrase"))
+        .transpose()
+}

@@ -1,0 +1,38 @@
+//! Takes everything of the heart out of the machine's firewall, after it and its processes have ended. It all blocks.
+
+use std::path::Path;
+use std::{fs, io};
+
+use super::other_firewalls;
+use crate::machine::directories::Directories;
+use crate::machine::processes::ProcessIdentity;
+use crate::machine::tools::{find_tool, run_tool};
+
+/// Deletes the heart's tables, and its exceptions in other firewalls.
+///
+/// # Errors
+/// If a tool of the firewall fails.
+pub fn remove_firewall_rules() -> io::Result<()> {
+    if find_tool("nft").is_none() {
+        return Ok(());
+    }
+    let tables = run_tool("nft", &["list tables"], "")?;
+    for table in tables.lines().filter(|line| {
+        line.rsplit(' ')
+            .next()
+            .is_some_and(|name| name.starts_with("paasmaker"))
+    }) {
+        run_tool("nft", &[&format!("delete {table}")], "")?;
+    }
+    other_firewalls::remove_exceptions()
+}
+
+/// Whether the heart with this directory has turned forwarding on since the machine's boot: for IPv4, and for IPv6.
+#[must_use]
+pub fn has_enabled_forwarding(heart: &Path) -> [bool; 2] {
+    let record = Directories::new(heart.to_owned()).forwarding_record();
+    ["", "v6"].map(|suffix| {
+        let text = fs::read_to_string(record.with_extension(suffix)).unwrap_or_default();
+        ProcessIdentity::current().is_ok_and(|process| text.starts_with(&process.boot_id))
+    })
+}

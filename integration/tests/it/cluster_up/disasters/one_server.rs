@@ -1,0 +1,48 @@
+//! A single server is protected with the commands that it advises, and is then lost.
+
+use std::fs;
+
+use anyhow::Result;
+use testing::{need, require};
+
+use super::for_all;
+use super::rows::{Counter, Row};
+use crate::cluster_up::ensure_contains;
+use crate::cluster_up::servers::{Servers, System};
+use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
+
+/// S1
+#[tokio::test]
+async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
+    require(&[need::POSTGRES, need::REDIS, need::BUSYBOX]);
+    let servers = &Servers::boot_with(2, System::WithPrograms).await?;
+    let (computer, buckets) = (servers.computer(), servers.directory().join("buckets"));
+    fs::create_dir_all(buckets.join("backups"))?;
+    let bucket = serve_at(&buckets, servers.network.observer()).await?;
+    let variables = format!("endpoint=http://{bucket} key={ACCESS_KEY} secret=\"{SECRET}\"");
+    ensure_contains(
+        &servers.run("pm up --minimal one").await?,
+        &["`pm cluster bucket s3://"],
+    )?;
+    let mut all = Vec::new();
+    for row in [Row::Plain, Row::Files, Row::Redis] {
+        all.push(Counter::deploy((&computer, servers.port(1, 80)), row, "").await?);
+    }
+    for_all(&all, Counter::write).await?;
+
+    let steps = "risk_is_reported_until_accepted one_step_protects_everything only_new_packages_are_uploaded \
+                 damage_is_found_and_repaired one_file_can_be_had";
+    servers
+        .run_steps("one_server.sh", &variables, steps)
+        .await?;
+    servers.network.cut_power(&[1])?;
+    servers
+        .run_steps("one_server.sh", &variables, "lines_restore_the_cluster")
+        .await?;
+
+    for_all(&all, async |counter| {
+        counter.router.set(servers.port(2, 80));
+        counter.has_all_up_to(u32::MAX).await
+    })
+    .await
+}

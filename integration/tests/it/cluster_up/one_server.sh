@@ -1,0 +1,73 @@
+# The steps of disasters/one_server.rs, on the administrator's computer. They need $endpoint, $key and $secret.
+
+# Runs a command that must report problems, and keeps its output in `out`.
+has_problems() {
+    local status=0
+    "$@" >out 2>&1 || status=$?
+    cat out
+    [ $status = 3 ]
+}
+
+packages() { echo buckets/backups/cluster/clusters/*/packages; }
+
+risk_is_reported_until_accepted() {
+    pm what-if lose 1 | tee out
+    if grep 'pm node remove' out; then false; fi
+    has_problems pm cluster status
+    grep -q 'only on node 1, and has no backup' out
+    $(grep -o 'pm cluster backup --accept-risk' out)
+    pm cluster status | grep 'All is well'
+    pm cluster backup --accept-risk no
+}
+
+one_step_protects_everything() {
+    has_problems pm cluster status
+    advised=$(grep -o 'pm cluster bucket s3://BUCKET --access-key NAME' out | sed "s|BUCKET|backups/cluster|; s|NAME|$key|; q")
+    # Without a passphrase, it only chooses the bucket.
+    echo "$secret" | $advised --endpoint "$endpoint" 2>&1 | grep 'pm cluster backup --every 1d'
+    has_problems pm cluster status
+    printf '%s\n' "$secret" 'a "long" passphrase' | $advised --endpoint "$endpoint" --passphrase-stdin | grep '^[A-Z_]*=' >lines
+    pm cluster status | grep 'All is well'
+    pm what-if lose 1 | grep 'pm up root@NEW --restore'
+    HOME=/nowhere pm cluster backup --check <lines | tee out
+    for row in 'plain  *db' 'files  *kept' 'redis  *db'; do grep -E "^$row +(backup|the archive).* ago" out; done
+}
+
+only_new_packages_are_uploaded() {
+    ls -i --full-time "$(packages)" >before
+    pm cluster backup --bucket --skip-services
+    ls -i --full-time "$(packages)" >after
+    [ -s before ] && [ -z "$(comm -23 <(sort before) <(sort after))" ]
+    if tar tf "$(ls buckets/backups/cluster/clusters/*/*.tar | tail -n 1)" | grep packages/; then false; fi
+}
+
+damage_is_found_and_repaired() {
+    printf damage 1<>"$(packages)/$(ls "$(packages)" | sed q)"
+    has_problems pm cluster backup --check lines
+    grep -q '1 packages are missing or damaged' out
+    if pm cluster backup --bucket --skip-services; then false; fi
+    has_problems pm cluster status
+    $(grep -o 'pm cluster backup --bucket' out)
+    pm cluster backup --check lines
+
+    newest=$(ls -t buckets/backups/cluster/*/default/redis/db/* | sed q)
+    cp "$newest" intact && printf damage 1<>"$newest"
+    has_problems pm cluster backup --check lines
+    grep 'of `db` of `redis` is missing or damaged' out
+    cat intact >"$newest"
+    if sed 's/^PASSPHRASE=.*/PASSPHRASE=another/' lines | pm cluster backup --check 2>out; then false; fi
+    grep 'passphrase is wrong' out
+}
+
+one_file_can_be_had() {
+    pm cluster backup --check lines --save whole.tar
+    tar tf whole.tar | grep packages/
+    echo 'a "long" passphrase' | pm cluster backup --check whole.tar
+}
+
+lines_restore_the_cluster() {
+    sed -i 's/$/\r/' lines
+    pm up --minimal two --restore lines --yes
+    pm cluster backup --check lines
+    pm cluster status | grep 'All is well'
+}
