@@ -55,6 +55,8 @@ async fn instances_rebalance_after_an_outage_or_a_join_without_losing_requests()
         .await?;
     explains_the_losses(&cluster).await?;
     cluster.runs_on("web", 2).await?;
+    let accept = ["cluster", "backup", "--accept-risk"];
+    cluster.pm(&accept).await?.success()?;
     cluster.wait_healthy().await?;
 
     let token = cluster.make_token(WORKER_ROLES).await?;

@@ -18,6 +18,8 @@ refused() {
 install_over_a_bad_connection() {
     # Like Docker's, this firewall needs exceptions.
     ssh two nft 'add table inet other \; add chain inet other forward { type filter hook forward priority 0\; policy drop\; }'
+    # The servers inherit this from the machine that runs the test.
+    for server in one two; do ssh $server 'echo 0 >/proc/sys/net/ipv4/ip_forward'; done
     traces one >one.before
     traces two >two.before
     printf '%s\n' '#!/bin/bash' "echo >>$PWD/calls; case \$(wc -l <$PWD/calls) in 2 | 12 | 26) exit 255 ;; esac" 'exec /usr/bin/ssh "$@"' >bin/ssh
