@@ -4,6 +4,7 @@
 
 pub(super) mod crons;
 mod demand;
+mod files;
 pub(super) mod image;
 pub(super) mod plugins;
 mod recipe;
@@ -114,6 +115,16 @@ static APPLICATION: Table = Table {
             "secrets",
             "Secret settings that are generated unless they are set, with their formats, such as hex:64.",
             Shape::Pairs(&recipe::SECRETS),
+        ),
+        Key::optional(
+            "files",
+            "Files that the build writes first, with their texts. One that begins with #! is executable.",
+            Shape::Pairs(&files::FILES),
+        ),
+        Key::optional(
+            "downloads",
+            "Programs and archives that the build fetches first.",
+            Shape::List(&files::DOWNLOADS),
         ),
         Key::optional(
             "backup_first",

@@ -4,6 +4,7 @@
 //! reported with its position, and never causes a panic.
 
 mod crons;
+mod files;
 mod image;
 pub(super) mod recipe;
 mod routing;
@@ -160,16 +161,21 @@ fn logs(node: &Node) -> Read<LogRetention> {
 }
 
 fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<PrepareSpec>> {
-    let Some(prepare) = application.get("prepare") else {
-        return Ok(None);
-    };
-    let scripts = scripts(prepare, "commands", None)?;
+    let prepare = application.get("prepare");
+    let own = prepare
+        .map(|prepare| scripts(prepare, "commands", None))
+        .transpose()?;
+    let scripts = Vec::from_iter(
+        files::script(application)?
+            .into_iter()
+            .chain(own.into_iter().flatten()),
+    );
     if scripts.is_empty() {
         return Ok(None);
     }
     Ok(Some(PrepareSpec {
         runtime: prepare
-            .get("runtime")
+            .and_then(|prepare| prepare.get("runtime"))
             .map(runtime::environment)
             .transpose()?
             .flatten(),

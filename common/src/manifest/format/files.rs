@@ -1,0 +1,79 @@
+//! The keys `files` and `downloads`, which add files to the package before its build commands run.
+
+use super::super::rule::{self, Rule, require};
+use super::super::shape::{Key, List, Pairs, Shape, Table};
+
+/// The most downloads: a program for each architecture, and its plugins.
+const DOWNLOADS_MAX: usize = 32;
+
+pub(super) static FILES: Pairs = Pairs {
+    name: |path| {
+        (is_inside(path) && !path.ends_with('/'))
+            .then_some(())
+            .ok_or("is not the path of a file in the package")
+    },
+    value: &rule::VARIABLE,
+};
+
+pub(super) static DOWNLOADS: List = List {
+    of: Shape::Map(&DOWNLOAD),
+    min: 0,
+    max: DOWNLOADS_MAX,
+};
+
+static DOWNLOAD: Table = Table {
+    keys: &[
+        Key::required("url", "The address of the file.", Shape::Text(&URL)),
+        Key::required(
+            "sha256",
+            "Its checksum. The build fails if the file has another.",
+            Shape::Text(&CHECKSUM),
+        ),
+        Key::required(
+            "to",
+            "Its path in the package. If that ends with a slash, a tar archive is unpacked there.",
+            Shape::Text(&PATH),
+        ),
+        Key::optional(
+            "architecture",
+            "Only nodes with this processor download it.",
+            Shape::Text(&ARCHITECTURE),
+        ),
+    ],
+};
+
+static URL: Rule = Rule {
+    expected: "an address that begins with https:// or http://",
+    check: |text| {
+        require(
+            (text.starts_with("https://") || text.starts_with("http://"))
+                && !text.contains(char::is_whitespace),
+        )
+    },
+    pattern: None,
+};
+
+static CHECKSUM: Rule = Rule {
+    expected: "a SHA-256 checksum of 64 hexadecimal digits",
+    check: |text| require(text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())),
+    pattern: Some("^[0-9A-Fa-f]{64}$"),
+};
+
+static PATH: Rule = Rule {
+    expected: "a path in the package, without `..`",
+    check: |text| require(is_inside(text)),
+    pattern: None,
+};
+
+static ARCHITECTURE: Rule = Rule {
+    expected: "x86_64 or aarch64",
+    check: |text| require(["x86_64", "aarch64"].contains(&text)),
+    pattern: Some("^(x86_64|aarch64)$"),
+};
+
+fn is_inside(path: &str) -> bool {
+    !path.is_empty()
+        && !path.starts_with('/')
+        && !path.contains(char::is_control)
+        && path.split('/').all(|name| name != "..")
+}

@@ -1,0 +1,56 @@
+//! Turns `downloads` and `files` into the first commands of the build.
+
+use super::super::tree::Node;
+use super::{Read, items, require, text};
+use crate::application::ShellScript;
+use crate::launch::quoted;
+
+/// Writes the address in its argument to standard output. A node that can fetch toolchains has Python, but may lack `curl`.
+const FETCH: &str = "import shutil, sys, urllib.request as web; sys.tracebacklimit = 0; \
+    shutil.copyfileobj(web.urlopen(web.Request(sys.argv[1], headers={\"User-Agent\": \"paasmaker\"}), timeout=60), sys.stdout.buffer)";
+/// The place of a download until it is checked.
+const PARTIAL: &str = ".pm-download";
+
+/// The script; none if the application has neither key.
+pub(super) fn script(application: &Node) -> Read<Option<ShellScript>> {
+    let mut commands = items(application, "downloads")
+        .map(download)
+        .collect::<Read<Vec<_>>>()?;
+    for entry in application
+        .get("files")
+        .map(Node::entries)
+        .unwrap_or_default()
+    {
+        let (path, content) = (quoted(&format!("./{}", entry.key)), text(&entry.value)?);
+        let mode = if content.starts_with("#!") { 755 } else { 644 };
+        commands.push(format!(
+            "printf %s {} | install -D -m {mode} /dev/stdin {path}",
+            quoted(&content)
+        ));
+    }
+    Ok((!commands.is_empty()).then_some(ShellScript { commands }))
+}
+
+fn download(node: &Node) -> Read<String> {
+    let value = |key| text(require(node, key)?);
+    let (url, checksum, to) = (quoted(&value("url")?), value("sha256")?, value("to")?);
+    let path = quoted(&format!("./{to}"));
+    let place = if to.ends_with('/') {
+        format!("mkdir -p {path}\ntar -xf {PARTIAL} --no-same-owner -C {path}")
+    } else {
+        format!("install -D {PARTIAL} {path}")
+    };
+    let commands = format!(
+        "python3 -c {} {url} > {PARTIAL}\n\
+         sha256sum --status -c <<< '{checksum}  {PARTIAL}' || {{ echo {url} does not have the checksum in the manifest >&2; exit 1; }}\n\
+         {place}\nrm {PARTIAL}",
+        quoted(FETCH)
+    );
+    Ok(match node.get("architecture") {
+        Some(architecture) => format!(
+            "if [ \"$(uname -m)\" = {} ]; then\n{commands}\nfi",
+            quoted(&text(architecture)?)
+        ),
+        None => commands,
+    })
+}
