@@ -64,7 +64,14 @@ impl OriginScript<'_> {
         let source = match self.tool.origin {
             Origin::CondaForge => include_str!("sources/conda.sh"),
             Origin::Npm => include_str!("sources/npm.sh"),
-            Origin::Debian => include_str!("sources/debian.sh"),
+            Origin::Debian if self.tool.runtime.is_some() => concat!(
+                include_str!("sources/apt.sh"),
+                include_str!("sources/php.sh")
+            ),
+            Origin::Debian => concat!(
+                include_str!("sources/apt.sh"),
+                include_str!("sources/debian.sh")
+            ),
         };
         let call = match version {
             Some(_) => "install_version \"$@\"\nchmod -R a+rX,go-w \"$PREFIX\"".to_owned(),

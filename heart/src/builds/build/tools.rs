@@ -183,6 +183,7 @@ impl ToolChoice<'_> {
             return self.print(vec![notice]).await;
         }
         let advice = match tool.origin {
+            Origin::Debian if tool.runtime.is_none() => "",
             Origin::Debian => ". `pm runtime add php` installs the PHP of the nodes' system",
             _ if unlisted.is_none() => "",
             Origin::CondaForge => {

@@ -1,74 +1,27 @@
-# PHP from a release of Debian, with all its libraries, in a root of its own. apt checks signatures and digests.
-# The arguments name the extensions.
-declare -A RELEASES=([8.2]=bookworm [8.4]=trixie)
-
-# Makes apt use a release on the node's own mirrors, as if nothing were installed.
-use_release() {
-    local directory=/cache/apt/$1 own
-    own=$(. /etc/os-release && [ "$ID" = debian ] && echo "$VERSION_CODENAME") || {
-        echo 'only nodes with Debian can fetch PHP' >&2
-        return 1
-    }
-    mkdir -p "$directory/lists/partial" /tmp/apt/{archives/partial,empty}
-    : > "$directory/status"
-    env -u APT_CONFIG apt-get indextargets --no-release-info --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' |
-        sed -n -E "s,^(\S+) $own(-security)? main$,deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] \1 $1\2 main,p" |
-        sort -u > "$directory/sources.list"
-    cat > "$directory/apt.conf" <<END
-Dir::State "$directory"; Dir::State::status "$directory/status"; Dir::Cache "/tmp/apt";
-Dir::Etc::SourceList "$directory/sources.list"; Dir::Etc::SourceParts "/tmp/apt/empty";
-Dir::Etc::Preferences "/nonexistent"; Dir::Etc::PreferencesParts "/tmp/apt/empty";
-Acquire::Languages "none"; Debug::NoLocking "true";
-END
-    export APT_CONFIG=$directory/apt.conf
-}
+# A program that needs no compiler, from the current Debian. The arguments name its packages, its own first.
+RELEASE=trixie
 
 list_versions() {
-    for series in "${!RELEASES[@]}"; do
-        use_release "${RELEASES[$series]}"
-        # Another maker's repository may be among the sources. It fails without Debian's signature, and is not used.
-        apt-get -qq update 2> /tmp/errors || true
-        apt-cache show --no-all-versions "php$series-fpm" 2> /dev/null | sed -n -E 's/^Version: ([0-9.]+).*/\1/p' | grep . ||
-            { cat /tmp/errors >&2 && return 1; }
-    done
+    use_release $RELEASE
+    # Another maker's repository may be among the sources. It fails without Debian's signature, and is not used.
+    apt-get -qq update 2> /tmp/errors || true
+    # Without its own security archive, Debian's version may be months old.
+    grep -q $RELEASE-security /cache/apt/$RELEASE/sources.list || { echo "the node's apt lacks Debian's security archive" >&2 && return 1; }
+    apt-cache show --no-all-versions "$1" 2> /dev/null | sed -n -E 's/^Version: ([0-9]+:)?([0-9.]+).*/\2/p' | grep . ||
+        { cat /tmp/errors >&2 && return 1; }
 }
 
 install_version() {
-    local series=${VERSION%.*} root=$PREFIX/root libraries loader file priority
-    use_release "${RELEASES[$series]}"
-    set -- cli fpm "$@"
-    apt-get -qq --yes --download-only --no-install-recommends install composer "${@/#/php$series-}" > /dev/null
-    for file in /tmp/apt/archives/*.deb; do
-        dpkg-deb --extract "$file" /tmp/root
+    local file target
+    use_release $RELEASE
+    cd /tmp/apt/archives
+    apt-get -qq download "$@"
+    for file in *.deb; do
+        dpkg-deb --extract "$file" "$PREFIX"
     done
-
-    libraries=usr/lib/$(uname -m)-linux-gnu
-    mkdir -p "$root/$libraries" "$PREFIX"/{bin,sbin,conf.d}
-    cd /tmp/root
-    cp -a --parents "$libraries" usr/lib/php usr/share/php usr/bin/{"php$series",composer} "usr/sbin/php-fpm$series" "$root"
-    [ ! -d "${libraries#usr/}" ] || cp -a --remove-destination "${libraries#usr/}"/. "$root/$libraries"
-    rm -rf "${root:?}/$libraries"/{perl*,systemd}
-    # Composer's files name each other by their usual paths, except in Debian 12.
-    { grep -rlZ /usr/share/php "$root/usr/share/php" "$root/usr/bin/composer" || [ $? = 1 ]; } | xargs -0r sed -i "s,/usr/share/php,$root&,g"
-
-    cp "usr/lib/php/$series/php.ini-production" "$PREFIX/php.ini"
-    cp "usr/lib/php/$series/php.ini-production.cli" "$PREFIX/php-cli.ini"
-    printf 'extension_dir=%s\ninclude_path=.:%s\n' "$(echo "$root"/usr/lib/php/20*)" "$root/usr/share/php" > "$PREFIX/conf.d/00-paths.ini"
-    for file in usr/share/php"$series"-*/*/*.ini etc/php/"$series"/mods-available/*.ini; do
-        [ -e "$file" ] || continue
-        priority=$(sed -n 's/^; *priority=//p' "$file")
-        cp "$file" "$PREFIX/conf.d/${priority:-20}-${file##*/}"
+    # Links between the packages' own files must not lead to those of the node.
+    find "$PREFIX" -type l -lname '/*' -print0 | while IFS= read -r -d '' file; do
+        target=$PREFIX$(readlink "$file")
+        [ ! -e "$target" ] || ln -sfn "$(realpath -s --relative-to="${file%/*}" "$target")" "$file"
     done
-
-    # The loader's options choose the libraries. A variable would also apply to the node's programs that PHP starts.
-    loader=$(echo "$root/$libraries"/ld-linux-*.so.*)
-    for file in bin/php sbin/php-fpm; do
-        cat > "$PREFIX/$file" <<END
-#!/bin/sh
-export PHPRC="\${PHPRC:-$PREFIX}" PHP_INI_SCAN_DIR="$PREFIX/conf.d:\${PHP_INI_SCAN_DIR:-/nonexistent}" GCONV_PATH=$root/$libraries/gconv
-exec $loader --argv0 $PREFIX/$file --library-path $root/$libraries $root/usr/$file$series "\$@"
-END
-    done
-    printf '#!/bin/sh\nexec %s %s "$@"\n' "$PREFIX/bin/php" "$root/usr/bin/composer" > "$PREFIX/bin/composer"
-    chmod +x "$PREFIX"/{bin,sbin}/*
 }
