@@ -16,6 +16,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: scripts/release downloads
+      - name: Refuse a stale catalog
+        run: downloads/pm-linux-"$(uname -m)" install --check
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}

@@ -1,15 +1,26 @@
 //! Recipes: manifests that `pm install` deploys, after it has asked their questions.
 
+mod advisories;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::advisories::{ENDED, HOLES};
 use crate::id::ApplicationName;
+use crate::time::{Span, Timestamp};
+
+/// The age at which a review is too old for a release: most programs have had a security fix by then.
+const REVIEW_AGE_MAX: Span = Span::seconds(90 * 24 * 3_600);
 
 /// The section `recipe` of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recipe {
     /// Its name and version.
     pub id: RecipeVersion,
+    /// The day on which its version and the advisories were last looked at.
+    pub reviewed: Option<Timestamp>,
+    /// True if it was only run with a stand-in for its program.
+    pub is_untried: bool,
     /// One line for the list of recipes.
     pub description: String,
     /// The settings to ask for.
@@ -25,6 +36,9 @@ pub struct RecipeVersion {
     pub name: ApplicationName,
     /// The version of the program that it installs.
     pub version: String,
+    /// The day on which the security fixes for that version end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub supported_until: Option<Timestamp>,
 }
 
 /// A question whose answer becomes a setting.
@@ -40,30 +54,135 @@ pub struct RecipeQuestion {
     pub is_password: bool,
 }
 
+impl Recipe {
+    /// The reasons not to release a catalog with it.
+    #[must_use]
+    pub fn stale_reasons(&self, now: Timestamp) -> Vec<String> {
+        let name = &self.id.name;
+        let review = match self.reviewed.zip(self.id.supported_until) {
+            None => Some(format!("{name} lacks `reviewed` or `supported_until`")),
+            Some((at, _)) => (now.since(at) > REVIEW_AGE_MAX)
+                .then(|| format!("{name} was last reviewed on {}", day(at))),
+        };
+        self.id.warnings(now).into_iter().chain(review).collect()
+    }
+}
+
 impl RecipeVersion {
     /// True if this is a later version than another. Numbers are compared as such, so 1.10 follows 1.9.
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        let numbers = |version: &str| -> Vec<u64> {
-            let parts = version.split(|one: char| !one.is_ascii_digit());
-            parts.filter_map(|part| part.parse().ok()).collect()
-        };
         numbers(&self.version) > numbers(&other.version)
     }
+
+    /// The sentence about a known hole through which strangers get in.
+    #[must_use]
+    pub fn hole(&self) -> Option<String> {
+        let Self { name, version, .. } = self;
+        let mut holes = HOLES
+            .iter()
+            .filter(|(program, ..)| name.as_str() == *program);
+        let (.., effect) = holes.find(|(_, fixed, _)| numbers(version) < numbers(fixed))?;
+        Some(format!("{name} {version} has a known hole: {effect}"))
+    }
+
+    /// That sentence, and the one about the end of its support.
+    #[must_use]
+    pub fn warnings(&self, now: Timestamp) -> Vec<String> {
+        let Self {
+            name,
+            version,
+            supported_until,
+        } = self;
+        let known = ENDED
+            .iter()
+            .find(|(program, series, _)| name.as_str() == *program && version == series);
+        let end = supported_until
+            .or_else(|| parse_day(known?.2))
+            .filter(|end| *end < now);
+        let ended = end.map(|end| {
+            format!(
+                "{name} {version} has had no security fixes since {}",
+                day(end)
+            )
+        });
+        self.hole().into_iter().chain(ended).collect()
+    }
+}
+
+/// The last moment of a day such as `2027-12-31`.
+#[must_use]
+pub fn parse_day(text: &str) -> Option<Timestamp> {
+    let day: jiff::civil::Date = text.parse().ok()?;
+    Timestamp::parse(&format!("{day}T23:59:59Z"))
+}
+
+/// The day of a time, in that form.
+#[must_use]
+pub fn day(at: Timestamp) -> String {
+    format!("{:.10}", at.to_string())
+}
+
+fn numbers(version: &str) -> Vec<u64> {
+    let parts = version.split(|character: char| !character.is_ascii_digit());
+    parts.filter_map(|part| part.parse().ok()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn installed(name: &str, version: &str) -> RecipeVersion {
+        RecipeVersion {
+            name: ApplicationName::parse(name).unwrap(),
+            version: version.to_owned(),
+            supported_until: None,
+        }
+    }
+
     #[test]
     fn versions_are_compared_by_their_numbers() {
-        let [old, new] = ["1.9.2", "1.10"].map(|version| RecipeVersion {
-            name: ApplicationName::parse("wiki").unwrap(),
-            version: version.to_owned(),
-        });
+        let [old, new] = ["1.9.2", "1.10"].map(|version| installed("wiki", version));
 
         assert!(new.is_newer_than(&old));
         assert!(!old.is_newer_than(&new) && !old.is_newer_than(&old));
+    }
+
+    /// X1, X2
+    #[test]
+    fn released_versions_get_warnings_without_dates_of_their_own() {
+        let now = parse_day("2026-12-30").unwrap();
+
+        assert!(
+            installed("gitea", "1.25.5")
+                .hole()
+                .unwrap()
+                .contains("CVE-2026-59774")
+        );
+        assert_eq!(installed("gitea", "28.4.0").warnings(now), [""; 0]);
+        assert_eq!(
+            installed("mediawiki", "1.39").warnings(now),
+            ["mediawiki 1.39 has had no security fixes since 2025-12-31"]
+        );
+    }
+
+    #[test]
+    fn recipe_is_stale_after_its_review_or_its_support() {
+        let recipe = Recipe {
+            id: RecipeVersion {
+                supported_until: parse_day("2030-06-30"),
+                ..installed("wiki", "2")
+            },
+            reviewed: parse_day("2030-01-01"),
+            is_untried: false,
+            description: String::new(),
+            questions: Vec::new(),
+            first_steps: String::new(),
+        };
+
+        let counts = ["2030-03-01", "2030-06-30", "2030-07-01"]
+            .map(|day| recipe.stale_reasons(parse_day(day).unwrap()).len());
+
+        assert_eq!(counts, [0, 1, 2]);
     }
 }

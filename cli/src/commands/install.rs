@@ -9,7 +9,7 @@ use clap::Args;
 use common::api::ApplicationView;
 use common::application::image::interpolation::interpolate;
 use common::id::{ApplicationName, WorkspaceStub};
-use common::recipe::{RecipeQuestion, RecipeVersion};
+use common::recipe::{Recipe, RecipeQuestion, RecipeVersion, day};
 use host::printable;
 use serde_json::json;
 
@@ -39,6 +39,9 @@ pub(crate) struct InstallArguments {
     /// Update the installed application to the recipe's version, after a backup.
     #[arg(long, requires = "recipe")]
     update: bool,
+    /// Exit with 3 if a recipe has a known hole, is past its support, or was not reviewed in 90 days.
+    #[arg(long, conflicts_with = "recipe")]
+    check: bool,
     #[command(flatten)]
     catalog: CatalogArguments,
 }
@@ -47,7 +50,12 @@ pub(crate) struct InstallArguments {
 pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) -> CommandResult {
     let catalog = Catalog::open(&arguments.catalog)?;
     let Some(wanted) = &arguments.recipe else {
-        return list(&catalog, Output::new(global.format));
+        let output = Output::new(global.format);
+        return if arguments.check {
+            check(&catalog, output)
+        } else {
+            list(&catalog, output)
+        };
     };
     let entry = catalog.find(wanted)?;
     let name = arguments.name.as_ref().unwrap_or(&entry.recipe.id.name);
@@ -66,6 +74,9 @@ pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) 
         action: &action,
     };
     installation.check(before.as_ref(), arguments.update)?;
+    for warning in warnings(&entry.recipe) {
+        connection.inform(&format!("warning: {}", printable(&warning)));
+    }
     let answers = Answers::collect(&installation, before.as_ref(), &arguments.answers).await?;
     let deployed = installation.deploy(&answers, arguments.update).await?;
     let report = json!({
@@ -85,17 +96,17 @@ pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) 
 }
 
 fn list(catalog: &Catalog, output: Output) -> CommandResult {
-    let recipes = catalog.entries().map(|entry| &entry.recipe);
-    let rows: Vec<[String; 3]> = recipes
-        .map(|one| {
-            [
-                one.id.name.to_string(),
-                one.id.version.clone(),
-                printable(&one.description),
-            ]
-        })
-        .collect();
-    let report = catalog.entries().map(|entry| &entry.recipe).map(|one| {
+    let recipes = || catalog.entries().map(|entry| &entry.recipe);
+    let rows = recipes().map(|recipe| {
+        let until = recipe.id.supported_until.map(day).unwrap_or_default();
+        vec![
+            recipe.id.name.to_string(),
+            recipe.id.version.clone(),
+            until,
+            printable(&recipe.description),
+        ]
+    });
+    let report = recipes().map(|one| {
         let questions = one.questions.iter().map(|question| {
             let RecipeQuestion { name, prompt, default, is_password } = question;
             json!({ "name": name, "prompt": prompt, "default": default, "is_password": is_password })
@@ -103,16 +114,49 @@ fn list(catalog: &Catalog, output: Output) -> CommandResult {
         json!({
             "name": one.id.name,
             "version": one.id.version,
+            "reviewed": one.reviewed.map(day),
+            "supported_until": one.id.supported_until.map(day),
+            "warnings": warnings(one),
             "description": printable(&one.description),
             "questions": questions.collect::<Vec<_>>(),
         })
     });
     output.result(&report.collect::<Vec<_>>(), |_| {
-        table(
-            &["RECIPE", "VERSION", "DESCRIPTION"],
-            rows.iter().map(|row| row.to_vec()),
-        )
+        let warnings = recipes()
+            .flat_map(warnings)
+            .map(|warning| format!("warning: {}\n", printable(&warning)));
+        table(&["RECIPE", "VERSION", "FIXES UNTIL", "DESCRIPTION"], rows)
+            + &warnings.collect::<String>()
     })
+}
+
+/// The things to know before a recipe is installed.
+fn warnings(recipe: &Recipe) -> Vec<String> {
+    let RecipeVersion { name, version, .. } = &recipe.id;
+    let untried = recipe.is_untried.then(|| {
+        format!("{name} {version} has not been tried: its recipe was only run with a stand-in")
+    });
+    recipe
+        .id
+        .warnings(agent::now())
+        .into_iter()
+        .chain(untried)
+        .collect()
+}
+
+fn check(catalog: &Catalog, output: Output) -> CommandResult {
+    let reasons: Vec<String> = catalog
+        .entries()
+        .flat_map(|entry| entry.recipe.stale_reasons(agent::now()))
+        .collect();
+    output.result(&reasons, |reasons| match &reasons[..] {
+        [] => "All recipes are current.".to_owned(),
+        _ => reasons.join("\n"),
+    })?;
+    reasons
+        .is_empty()
+        .then_some(())
+        .ok_or_else(CommandError::problems_found)
 }
 
 /// The recipe of an application's current release.
@@ -121,7 +165,7 @@ fn installed(view: &ApplicationView) -> Option<&RecipeVersion> {
     current.recipe.as_ref()
 }
 
-/// A line for each application whose recipe has a newer version.
+/// A line for each application whose recipe has a newer version, and the warnings about those that are installed.
 pub(super) fn describe_updates(
     views: &[ApplicationView],
     arguments: &CatalogArguments,
@@ -154,7 +198,13 @@ pub(super) fn describe_updates(
             )
         })
     });
-    lines.collect()
+    let warnings = views.iter().flat_map(|view| {
+        let warnings = installed(view)
+            .into_iter()
+            .flat_map(|recipe| recipe.warnings(agent::now()));
+        warnings.map(|warning| format!("{}: warning: {}\n", view.name, printable(&warning)))
+    });
+    warnings.chain(lines).collect()
 }
 
 /// A recipe, and the application that it becomes.

@@ -169,6 +169,7 @@ features! {
         Toolchains: "toolchains, and versions of managed servers",
         KeptImageFiles: "kept databases of images",
         ReplacedPaths: "keeping a path instead of another",
+        RecipeSupport: "the end of a recipe's support",
         SetAsideCopies: "the places and times of data that was set aside",
         CompleteClusterBackups: "scheduled backups of the cluster with its services, and accepting the risk without them",
     ],

@@ -19,6 +19,7 @@ pub(crate) mod domains;
 pub(crate) mod expiry;
 mod explain;
 mod features;
+mod holes;
 pub(crate) mod keep;
 mod login;
 pub(crate) mod lost;

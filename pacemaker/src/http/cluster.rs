@@ -122,6 +122,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         problems.extend(state.problems_of_programs(&reports));
         problems.extend(state.problems_of_instances(&reports));
         problems.extend(state.problems_of_channels());
+        problems.extend(state.problems_of_recipes());
         problems.extend(state.network_view(&reports).problems);
         problems.extend(state.isolation_problems());
     });

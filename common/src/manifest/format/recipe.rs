@@ -3,6 +3,7 @@
 use super::super::check::variable_name;
 use super::super::rule::{self, Rule, require};
 use super::super::shape::{Key, List, Pairs, Shape, Table};
+use crate::recipe::parse_day;
 use crate::secret::SecretFormat;
 
 /// The most questions: more than anyone would answer.
@@ -19,6 +20,21 @@ pub(super) static RECIPE: Table = Table {
             "version",
             "The version of the program that it installs.",
             Shape::Text(&rule::VERSION),
+        ),
+        Key::optional(
+            "reviewed",
+            "The day on which its version and the advisories were last looked at.",
+            Shape::Text(&DAY),
+        ),
+        Key::optional(
+            "supported_until",
+            "The day on which the security fixes for its version end.",
+            Shape::Text(&DAY),
+        ),
+        Key::optional(
+            "untried",
+            "True if it was only run with a stand-in for its program.",
+            Shape::Boolean,
         ),
         Key::optional(
             "description",
@@ -59,6 +75,12 @@ static QUESTION: Table = Table {
             Shape::Boolean,
         ),
     ],
+};
+
+static DAY: Rule = Rule {
+    expected: "a day such as 2027-12-31",
+    check: |text| require(parse_day(text).is_some()),
+    pattern: None,
 };
 
 static NAME: Rule = Rule {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::super::tree::Node;
 use super::{Read, UnreadableValue, boolean, items, name, require, text};
 use crate::id::ApplicationName;
-use crate::recipe::{Recipe, RecipeQuestion, RecipeVersion};
+use crate::recipe::{Recipe, RecipeQuestion, RecipeVersion, parse_day};
 use crate::secret::SecretFormat;
 
 /// The recipe, if the manifest is one.
@@ -26,7 +26,12 @@ pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
         id: RecipeVersion {
             name: name(require(node, "name")?, ApplicationName::parse)?,
             version: text(require(node, "version")?)?,
+            supported_until: optional(node, "supported_until")?
+                .as_deref()
+                .and_then(parse_day),
         },
+        reviewed: optional(node, "reviewed")?.as_deref().and_then(parse_day),
+        is_untried: boolean(node, "untried")?,
         description: optional(node, "description")?.unwrap_or_default(),
         questions: questions.collect::<Read<_>>()?,
         first_steps: optional(node, "first_steps")?.unwrap_or_default(),

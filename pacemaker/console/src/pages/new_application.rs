@@ -63,6 +63,8 @@ struct Recipe {
     version: String,
     description: String,
     questions: Vec<Question>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -169,6 +171,7 @@ fn catalog(recipes: &[Recipe]) -> Markup {
         div .tiles { @for recipe in recipes {
             a .card href={ "?recipe=" (recipe.name) } {
                 b { (recipe.name) } " " span .hint { (recipe.version) } small { (recipe.description) }
+                @for warning in &recipe.warnings { small { b { (warning) "." } } }
             }
         } }
     }
@@ -177,6 +180,7 @@ fn catalog(recipes: &[Recipe]) -> Markup {
 fn questions(recipe: &Recipe) -> Markup {
     html! {
         p .whole { b { (recipe.name) " " (recipe.version) } ": " (recipe.description) ". Passwords are generated, and shown once at the end." }
+        @for warning in &recipe.warnings { p .whole .trouble { (warning) "." } }
         input type="hidden" name="recipe" value=(recipe.name);
         @for question in recipe.questions.iter().filter(|one| !one.is_password) {
             (field(&question.prompt, &format!("{ANSWER}{}", question.name)).value(question.default.as_deref().unwrap_or_default()).required())

@@ -64,6 +64,10 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
             skips_comparison.then_some(Feature::OptionalComparison),
             (*standby || services.iter().any(is_copied)).then_some(Feature::FileStandby),
             (*backs_up || recipe.is_some()).then_some(Feature::Recipes),
+            recipe
+                .as_ref()
+                .and_then(|recipe| recipe.supported_until)
+                .map(|_| Feature::RecipeSupport),
             build_needs,
             (!spec.tools().is_empty() || services.iter().any(|service| service.version.is_some()))
                 .then_some(Feature::Toolchains),

@@ -131,6 +131,10 @@ impl State {
             alerts.extend(standby.and_then(|(cause, summary, text)| {
                 self.alert(application.id, cause, summary, &text)
             }));
+            let hole = self.describe_hole(application);
+            alerts.extend(
+                hole.and_then(|text| self.alert(application.id, "hole", "has a known hole", &text)),
+            );
             let expiry = self.describe_expiry(application);
             alerts.extend(
                 expiry.and_then(|text| {

@@ -6,6 +6,7 @@ use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, Reas
 use common::instance::InstanceState;
 use common::job::{Job, JobKind, JobState};
 use maud::{Markup, html};
+use node::tls::wall_clock;
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
@@ -18,8 +19,10 @@ use crate::pages::new_application::repository::reason;
 /// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
 pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
     let (problems, unfetched) = tokio::join!(problems(visitor, app), fetch_alert(visitor, app));
+    let recipe = current(&app.view).and_then(|release| release.recipe.as_ref());
     html! {
         (problems) (unfetched) (deploy_alert(app, jobs))
+        @for warning in recipe.iter().flat_map(|recipe| recipe.warnings(wall_clock())) { p .trouble { (warning) "." } }
         @for line in &app.view.routing { p .note { (sentence(line)) } }
     }
 }

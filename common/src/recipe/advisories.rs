@@ -1,0 +1,21 @@
+//! The facts about versions that earlier catalogs have installed. Clusters warn about those applications.
+
+/// Holes through which strangers get in: the recipe, its first version without the hole, and the effect.
+pub(super) const HOLES: [(&str, &str, &str); 2] = [
+    (
+        "gitea",
+        "1.27.1",
+        "anyone who can see a repository can read its passwords and run code (CVE-2026-59774)",
+    ),
+    (
+        "wordpress",
+        "6.8",
+        "unless it was built after 2026-12-19, visitors may be able to run code (CVE-2026-87902)",
+    ),
+];
+
+/// The ends of support for the recipes that had no `supported_until`: the recipe, its version, and the day.
+pub(super) const ENDED: [(&str, &str, &str); 2] = [
+    ("mediawiki", "1.39", "2025-12-31"),
+    ("redmine", "5.0", "2025-09-21"),
+];
