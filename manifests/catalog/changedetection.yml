@@ -2,6 +2,8 @@ manifest: {format: 1}
 recipe:
   name: changedetection
   version: &version "0.60.10"
+  reviewed: "2026-12-30"
+  supported_until: "2026-12-11" # 0.71.3 has fixes, but its dependency changedetection.io-skin-bookstyle was not found
   description: Watches web pages, and notifies you when they change
   questions:
     - {name: ADMIN_PASSWORD, prompt: The password for signing in, password: true}
@@ -20,6 +22,15 @@ application:
     USE_X_SETTINGS: "1" # trusts the router's X-Forwarded headers
     DISABLE_VERSION_CHECK: "true" # it would also report usage
     LOGGER_LEVEL: WARNING
+  files:
+    start.py: |
+      import base64, hashlib, os
+
+      # A password from the environment cannot be turned off on the settings page.
+      salt = bytes.fromhex(os.environ.pop("PASSWORD_SALT"))
+      key = hashlib.pbkdf2_hmac("sha256", os.environ.pop("ADMIN_PASSWORD").encode(), salt, 100_000)
+      os.environ["SALTED_PASS"] = base64.b64encode(salt + key).decode()
+      os.execvp("changedetection.io", ["changedetection.io", "-d", "/app/data"])
   prepare:
     runtime: {plugin: paasmaker.runtime.python, version: "3.11"}
     commands:
@@ -29,16 +40,6 @@ application:
             - python -m venv .venv
             - .venv/bin/pip install --quiet pip==26.3.1 # older ones cannot select by date
             - .venv/bin/pip install --quiet --uploaded-prior-to "$DEPENDENCIES_BEFORE" "changedetection.io==$VERSION"
-            - |
-              cat > start.py <<'END'
-              import base64, hashlib, os
-
-              # A password from the environment cannot be turned off on the settings page.
-              salt = bytes.fromhex(os.environ.pop("PASSWORD_SALT"))
-              key = hashlib.pbkdf2_hmac("sha256", os.environ.pop("ADMIN_PASSWORD").encode(), salt, 100_000)
-              os.environ["SALTED_PASS"] = base64.b64encode(salt + key).decode()
-              os.execvp("changedetection.io", ["changedetection.io", "-d", "/app/data"])
-              END
   release:
     commands:
       # Otherwise, the first start adds examples that poll other people's sites.

@@ -2,7 +2,10 @@ manifest: {format: 1}
 
 recipe:
   name: gitea
-  version: &version "1.25.5"
+  version: "28.4.0"
+  reviewed: "2026-12-30"
+  supported_until: "2027-03-31"
+  untried: true
   description: Git repositories with issues, pull requests and wikis
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}
@@ -11,9 +14,7 @@ recipe:
   first_steps: |
     Sign in at ${URL} as ${ADMIN_USER}, and add users under Site Administration.
     Clone and push with that address; SSH is turned off.
-    Even public repositories need a sign-in. Keep it that way: through any repository that they can see, visitors
-    can read this version's passwords (CVE-2026-59774). Users who can push can run commands (CVE-2026-60004), so add
-    only people whom you trust.
+    Even public repositories need a sign-in, until you set REQUIRE_SIGNIN_VIEW to false.
     For email and other options, put sections of app.ini in the setting EXTRA_CONFIG.
 
 application:
@@ -22,66 +23,56 @@ application:
   keep: [data/]
   # Gitea reads JWT_SECRET as 32 bytes in Base64 without padding, which takes 43 characters.
   secrets: {SECRET_KEY: "alphanumeric:64", INTERNAL_TOKEN: "alphanumeric:64", JWT_SECRET: "alphanumeric:43"}
-  env: {VERSION: *version, PUBLIC_URL: "${{app.url}}"}
-  prepare:
-    runtime: {plugin: paasmaker.runtime.python, version: "3.11"}
-    commands:
-      - plugin: paasmaker.prepare.shell
-        parameters:
-          commands:
-            - python -m venv /tmp/installer
-            - /tmp/installer/bin/pip install --quiet --disable-pip-version-check py-rattler==0.30.0
-            - |
-              # conda-forge's build, together with the Git that it needs.
-              RATTLER_CACHE_DIR=/cache/rattler /tmp/installer/bin/python <<'END'
-              import asyncio, os, rattler
-              async def main():
-                  wanted = [f"gitea =={os.environ['VERSION']}"]
-                  packages = await rattler.solve(["conda-forge"], wanted, virtual_packages=rattler.VirtualPackage.detect())
-                  await rattler.install(packages, os.path.abspath("conda"), show_progress=False)
-              asyncio.run(main())
-              END
-            - |
-              # Gitea reads its settings only from a file, so this wrapper writes one for every command.
-              cat > gitea <<'END'
-              #!/bin/sh
-              set -eu
-              cat > /tmp/app.ini <<INI
-              WORK_PATH = $HOME/data
-              [server]
-              ROOT_URL = $PUBLIC_URL/
-              HTTP_PORT = ${PORT:-3000}
-              DISABLE_SSH = true
-              LFS_START_SERVER = true
-              LFS_JWT_SECRET = $JWT_SECRET
-              [database]
-              DB_TYPE = postgres
-              HOST = $DB_HOST
-              NAME = $DB_NAME
-              USER = $DB_USER
-              PASSWD = $DB_PASSWORD
-              [security]
-              INSTALL_LOCK = true
-              SECRET_KEY = $SECRET_KEY
-              INTERNAL_TOKEN = $INTERNAL_TOKEN
-              [oauth2]
-              JWT_SECRET = $JWT_SECRET
-              [service]
-              DISABLE_REGISTRATION = true
-              REQUIRE_SIGNIN_VIEW = true
-              [openid]
-              ENABLE_OPENID_SIGNIN = false
-              [session]
-              PROVIDER = db
-              [cron.update_checker]
-              ENABLED = false
-              [log]
-              LEVEL = Warn
-              ${EXTRA_CONFIG:-}
-              INI
-              PATH="$HOME/conda/bin:$PATH" exec "$HOME/conda/bin/gitea" --config /tmp/app.ini "$@"
-              END
-              chmod +x gitea
+  tools: {git: "2"}
+  downloads:
+    - url: https://dl.gitea.com/gitea/28.4.0/gitea-28.4.0-linux-amd64
+      sha256: 154e775bd6bb589fc14cd93a689d8fbc64090aaa3ec537f0e3af298b13c6d386
+      to: bin/gitea
+      architecture: x86_64
+    - url: https://dl.gitea.com/gitea/28.4.0/gitea-28.4.0-linux-arm64
+      sha256: 5f8aad6a9fdb115170afc6691cb7dcb5f492dea82c5224385622cff093f66dbb
+      to: bin/gitea
+      architecture: aarch64
+  env: {PUBLIC_URL: "${{app.url}}"}
+  files:
+    # Gitea reads its settings only from a file, so this wrapper writes one for every command.
+    gitea: |
+      #!/bin/sh
+      set -eu
+      cat > /tmp/app.ini <<INI
+      WORK_PATH = $HOME/data
+      [server]
+      ROOT_URL = $PUBLIC_URL/
+      HTTP_PORT = ${PORT:-3000}
+      DISABLE_SSH = true
+      LFS_START_SERVER = true
+      LFS_JWT_SECRET = $JWT_SECRET
+      [database]
+      DB_TYPE = postgres
+      HOST = $DB_HOST
+      NAME = $DB_NAME
+      USER = $DB_USER
+      PASSWD = $DB_PASSWORD
+      [security]
+      INSTALL_LOCK = true
+      SECRET_KEY = $SECRET_KEY
+      INTERNAL_TOKEN = $INTERNAL_TOKEN
+      [oauth2]
+      JWT_SECRET = $JWT_SECRET
+      [service]
+      DISABLE_REGISTRATION = true
+      REQUIRE_SIGNIN_VIEW = true
+      [openid]
+      ENABLE_OPENID_SIGNIN = false
+      [session]
+      PROVIDER = db
+      [cron.update_checker]
+      ENABLED = false
+      [log]
+      LEVEL = Warn
+      ${EXTRA_CONFIG:-}
+      INI
+      exec "$HOME/bin/gitea" --config /tmp/app.ini "$@"
   release:
     commands:
       - ./gitea migrate

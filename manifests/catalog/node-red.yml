@@ -2,6 +2,8 @@ manifest: {format: 1}
 recipe:
   name: node-red
   version: &version "5.0.7"
+  reviewed: "2026-12-30"
+  supported_until: "2027-06-30"
   description: Connects devices and services with flows that you draw in the browser
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}
@@ -16,38 +18,37 @@ application:
   keep: [data]
   env:
     VERSION: *version
-    DEPENDENCIES_BEFORE: "2026-12-28" # pins the dependencies; move it forward with the version
+    DEPENDENCIES_BEFORE: "2026-12-28" # pins patches and dependencies; move it forward with the version
     NODE_ENV: production
     PUBLIC_URL: ${{app.url}} # for flows that link to themselves
+  files:
+    settings.js: |
+      // Node-RED stores no users, so the settings always decide the login.
+      const username = process.env.ADMIN_USER;
+      const password = require("bcryptjs").hashSync(process.env.ADMIN_PASSWORD, 10);
+      const credentialSecret = process.env.CREDENTIAL_SECRET;
+      // Flows and the programs that they start can read the environment.
+      delete process.env.ADMIN_PASSWORD;
+      delete process.env.CREDENTIAL_SECRET;
+
+      module.exports = {
+        uiPort: process.env.PORT,
+        adminAuth: {type: "credentials", users: [{username, password, permissions: "*"}]},
+        credentialSecret,
+        flowFile: "flows.json",
+        // Without this, the variables of flows are lost at each restart.
+        contextStorage: {default: {module: "localfilesystem"}},
+        functionExternalModules: true,
+        httpServerOptions: {"trust proxy": 1},
+        telemetry: {enabled: false, updateNotification: false},
+      };
   prepare:
     runtime: {plugin: paasmaker.runtime.node, version: "24"}
     commands:
       - plugin: paasmaker.prepare.shell
         parameters:
           commands:
-            - npm install --prefix . --ignore-scripts --no-audit --no-fund --before "$DEPENDENCIES_BEFORE" "node-red@$VERSION"
-            - |
-              cat > settings.js <<'END'
-              // Node-RED stores no users, so the settings always decide the login.
-              const username = process.env.ADMIN_USER;
-              const password = require("bcryptjs").hashSync(process.env.ADMIN_PASSWORD, 10);
-              const credentialSecret = process.env.CREDENTIAL_SECRET;
-              // Flows and the programs that they start can read the environment.
-              delete process.env.ADMIN_PASSWORD;
-              delete process.env.CREDENTIAL_SECRET;
-
-              module.exports = {
-                uiPort: process.env.PORT,
-                adminAuth: {type: "credentials", users: [{username, password, permissions: "*"}]},
-                credentialSecret,
-                flowFile: "flows.json",
-                // Without this, the variables of flows are lost at each restart.
-                contextStorage: {default: {module: "localfilesystem"}},
-                functionExternalModules: true,
-                httpServerOptions: {"trust proxy": 1},
-                telemetry: {enabled: false, updateNotification: false},
-              };
-              END
+            - npm install --prefix . --ignore-scripts --no-audit --no-fund --before "$DEPENDENCIES_BEFORE" "node-red@~$VERSION"
 instances:
   - name: web
     runtime:

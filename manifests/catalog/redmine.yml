@@ -3,6 +3,8 @@ manifest: {format: 1}
 recipe:
   name: redmine
   version: &version "5.0"   # Debian 12's series
+  reviewed: "2026-12-30"
+  supported_until: "2025-09-21"
   description: Project management with issues, time tracking and wikis
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}
@@ -21,6 +23,20 @@ application:
   secrets: {SECRET_KEY_BASE: "hex:128"}
   # Rails would take a variable called VERSION as the migration to go to.
   env: {REDMINE_VERSION: *version, PUBLIC_URL: "${{app.url}}", RAILS_ENV: production, RAILS_LOG_TO_STDOUT: "1", LANG: C.UTF-8}
+  files:
+    lib/tasks/first_run.rake: |
+      # The migrations create the user admin with the password admin.
+      task first_run: :environment do
+        next if User.default_admin_account_changed?
+        [User, EmailAddress, Setting].each(&:reset_column_information)
+        User.transaction do
+          User.find_by!(login: "admin").update!(
+            login: ENV["ADMIN_USER"], mail: ENV["ADMIN_EMAIL"], password: ENV["ADMIN_PASSWORD"], must_change_passwd: false)
+          Setting.self_registration = "0"
+          Setting.login_required = "1"
+          Redmine::DefaultData::Loader.load("en") if Redmine::DefaultData::Loader.no_data?
+        end
+      end
   prepare:
     commands:
       - plugin: paasmaker.prepare.shell
@@ -42,21 +58,6 @@ application:
               # Links in emails use these settings.
               cat >> config.ru <<'END'
               Setting.protocol, Setting.host_name = ENV.fetch("PUBLIC_URL").split("://")
-              END
-            - |
-              cat > lib/tasks/first_run.rake <<'END'
-              # The migrations create the user admin with the password admin.
-              task first_run: :environment do
-                next if User.default_admin_account_changed?
-                [User, EmailAddress, Setting].each(&:reset_column_information)
-                User.transaction do
-                  User.find_by!(login: "admin").update!(
-                    login: ENV["ADMIN_USER"], mail: ENV["ADMIN_EMAIL"], password: ENV["ADMIN_PASSWORD"], must_change_passwd: false)
-                  Setting.self_registration = "0"
-                  Setting.login_required = "1"
-                  Redmine::DefaultData::Loader.load("en") if Redmine::DefaultData::Loader.no_data?
-                end
-              end
               END
   release:
     commands: [/usr/bin/ruby bin/rake db:migrate SCHEMA=/dev/null VERBOSE=false, /usr/bin/ruby bin/rake first_run]

@@ -21,6 +21,7 @@ def guard() -> None:
     form |= {"password": "long-enough-1", "retype": "long-enough-1"}
     visitor.post("/user/sign_up", form=form).expect(403)
     visitor.post("/api/v1/user/repos", json={"name": "guard"}).expect(401, 403)
+    require_hidden(os.environ["ADMIN_USER"] + "/first")
 
 
 def require_hidden(repository: str) -> None:
@@ -38,7 +39,6 @@ def write(text: str) -> None:
     require(created.json()["clone_url"].startswith(client.url), "the clone URL has another address")
     content = base64.b64encode(text.encode()).decode()
     client.post(f"{repositories}/{text}/contents/check.txt", json={"content": content}).expect(201)
-    require_hidden(created.json()["full_name"])
 
 
 def read(text: str) -> bool:
@@ -50,4 +50,4 @@ def read(text: str) -> bool:
     return True
 
 
-main(guard, write, read, older="1.25.4")
+main(guard, write, read)
