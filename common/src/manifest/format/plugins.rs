@@ -39,7 +39,7 @@ const VERSION: Key = Key::required(
 /// `application.tools`.
 pub(super) static TOOLS: Pairs = Pairs {
     name: |name| {
-        let known = "is not one of python, node, ruby, php, go, java, maven, gradle, rust, elixir, dotnet, deno, hugo, postgres, postgis, npm, pnpm, yarn, bun";
+        let known = "is not one of python, node, ruby, php, go, java, maven, gradle, rust, elixir, dotnet, deno, hugo, git, mediawiki, wordpress, postgres, postgis, npm, pnpm, yarn, bun";
         Tool::find(name).map(drop).ok_or(known)
     },
     value: &Rule {
