@@ -167,8 +167,11 @@ impl Admin {
             let status = self.json(&["cluster", "status"]).await.ok()?;
             let members = status["members"].as_array()?;
             let voters = members.iter().filter(|member| member["part"] == "voter");
-            (voters.count() == count && status["problems"] == serde_json::json!([]))
-                .then_some(status)
+            // A single machine is not well without backups elsewhere.
+            let is_expected =
+                |problem: &Value| count == 1 && problem.to_string().contains("pm cluster bucket");
+            let is_well = status["problems"].as_array()?.iter().all(is_expected);
+            (voters.count() == count && is_well).then_some(status)
         })
         .await
         .with_context(|| self.logs())
