@@ -20,12 +20,15 @@ install_over_a_bad_connection() {
     ssh two nft 'add table inet other \; add chain inet other forward { type filter hook forward priority 0\; policy drop\; }'
     # The servers inherit this from the machine that runs the test.
     for server in one two; do ssh $server 'echo 0 >/proc/sys/net/ipv4/ip_forward'; done
+    ssh two mkdir -p /etc/postgresql-common/createcluster.d
     traces one >one.before
     traces two >two.before
     printf '%s\n' '#!/bin/bash' "echo >>$PWD/calls; case \$(wc -l <$PWD/calls) in 2 | 12 | 26) exit 255 ;; esac" 'exec /usr/bin/ssh "$@"' >bin/ssh
     chmod +x bin/ssh
     pm up --minimal one two 2>&1 | tee out
     rm bin/ssh
+    # Without --minimal, the installation of PostgreSQL writes this.
+    ssh two 'echo create_main_cluster = false >/etc/postgresql-common/createcluster.d/paasmaker.conf'
     grep -q 'notice: trying again' out
     pm deploy notes
     pm run notes -- sh -c 'echo remember >/data/files/note'
