@@ -106,18 +106,18 @@ fn list(catalog: &Catalog, output: Output) -> CommandResult {
             printable(&recipe.description),
         ]
     });
-    let report = recipes().map(|one| {
-        let questions = one.questions.iter().map(|question| {
+    let report = recipes().map(|recipe| {
+        let questions = recipe.questions.iter().map(|question| {
             let RecipeQuestion { name, prompt, default, is_password } = question;
             json!({ "name": name, "prompt": prompt, "default": default, "is_password": is_password })
         });
         json!({
-            "name": one.id.name,
-            "version": one.id.version,
-            "reviewed": one.reviewed.map(day),
-            "supported_until": one.id.supported_until.map(day),
-            "warnings": warnings(one),
-            "description": printable(&one.description),
+            "name": recipe.id.name,
+            "version": recipe.id.version,
+            "reviewed": recipe.reviewed.map(day),
+            "supported_until": recipe.id.supported_until.map(day),
+            "warnings": warnings(recipe),
+            "description": printable(&recipe.description),
             "questions": questions.collect::<Vec<_>>(),
         })
     });

@@ -261,13 +261,17 @@ pub(crate) fn check_service(
     application: &Application,
     service: &ServiceName,
 ) -> Result<(), Rejection> {
-    if application.services.iter().any(|one| one.name == *service) {
+    if application
+        .services
+        .iter()
+        .any(|spec| spec.name == *service)
+    {
         return Ok(());
     }
     let known: Vec<&str> = application
         .services
         .iter()
-        .map(|one| one.name.as_str())
+        .map(|spec| spec.name.as_str())
         .collect();
     let available = match known.is_empty() {
         true => "none".to_owned(),

@@ -55,7 +55,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BucketArguments) ->
     };
     connection.print(&output, |output| {
         let lines = output.restore_lines.as_ref().map(|lines| {
-            format!("\nKeep these lines in a file outside the cluster, where nobody else can read them. `pm up --restore FILE` needs\nnothing else, and `pm cluster backup --check FILE` rehearses that.\n\n{lines}")
+            format!("\nKeep these lines in a private file outside the cluster. `pm up --restore FILE` needs\nnothing else, and `pm cluster backup --check FILE` rehearses that.\n\n{lines}")
         });
         store::describe(&output.store) + &lines.unwrap_or_default()
     })?;

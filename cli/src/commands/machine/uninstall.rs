@@ -34,7 +34,7 @@ const NODE_ENTRIES: [&str; 16] = [
     "node.json",
 ];
 
-/// What happens to the data directory.
+/// The choice between keeping and deleting the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DataChoice {
     Keep,

@@ -143,7 +143,7 @@ pub(super) async fn wait_until(
             .await?
             .services
             .into_iter();
-        let service = services.find(|one| one.name == *service);
+        let service = services.find(|spec| spec.name == *service);
         let service =
             service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
         if is_reached(&service) {
@@ -218,7 +218,7 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
     let consistency = backup
         .consistency
         .as_ref()
-        .map(|one| format!(" {}", printable(&one.describe())));
+        .map(|item| format!(" {}", printable(&item.describe())));
     format!(
         "Made backup {} of `{}` ({}).{}",
         backup.number,

@@ -18,7 +18,7 @@ use super::certificate::pem_of;
 use super::verify::verify_signatures;
 use super::{ExpectedPeer, Roots, ServerVerifier, TlsError, client_config};
 
-/// How long a pacemaker may take for the TLS handshake.
+/// The time limit for a pacemaker's TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to `endpoint` (`host:port`), and returns the authority's certificate (PEM) if it has this fingerprint.
