@@ -168,7 +168,7 @@ async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> R
     .await?;
 
     let restarted = dev.pm(&["restart", "site"]).await?.success()?.stderr;
-    dev.pm(&["keep", "site", "/srv/a.db"]).await?.failure()?;
+    dev.pm(&["keep", "site", "/srv/a.txt"]).await?.failure()?;
     pm(&dev, "keep site /srv").await?;
 
     assert!(
