@@ -122,6 +122,11 @@ static APPLICATION: Table = Table {
             Shape::Pairs(&files::FILES),
         ),
         Key::optional(
+            "templates",
+            "Files that are written before each instance or command starts. ${NAME} refers to its variables.",
+            Shape::Pairs(&files::TEMPLATES),
+        ),
+        Key::optional(
             "downloads",
             "Programs and archives that the build fetches first.",
             Shape::List(&files::DOWNLOADS),

@@ -80,6 +80,7 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         add_kept_paths(paths, &mut spec)?;
     }
     add_build_of_system(application, &env, &mut spec)?;
+    files::add_templates(application, &mut spec)?;
     let mut file_servers = Vec::new();
     for (instance_type, node) in spec.instance_types.iter_mut().zip(items(root, "instances")) {
         if node.get("exclusive").is_some() {

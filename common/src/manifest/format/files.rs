@@ -1,4 +1,4 @@
-//! The keys `files` and `downloads`, which add files to the package before its build commands run.
+//! The keys `files` and `downloads`, which add files to the package before its build commands run, and `templates`.
 
 use super::super::rule::{self, Rule, require};
 use super::super::shape::{Key, List, Pairs, Shape, Table};
@@ -11,6 +11,15 @@ pub(super) static FILES: Pairs = Pairs {
         (is_inside(path) && !path.ends_with('/'))
             .then_some(())
             .ok_or("is not the path of a file in the package")
+    },
+    value: &rule::VARIABLE,
+};
+
+pub(super) static TEMPLATES: Pairs = Pairs {
+    name: |path| {
+        (FILES.name)(path.strip_prefix("/tmp/").unwrap_or(path)).or(Err(
+            "is not the path of a file in the package or below /tmp",
+        ))
     },
     value: &rule::VARIABLE,
 };

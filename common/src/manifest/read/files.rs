@@ -1,8 +1,9 @@
-//! Turns `downloads` and `files` into the first commands of the build.
+//! Turns `downloads` and `files` into the first commands of the build, and `templates` into those of each start.
 
 use super::super::tree::Node;
 use super::{Read, items, require, text};
-use crate::application::ShellScript;
+use crate::application::image::interpolation::{Part, parts};
+use crate::application::{ShellScript, VersionSpec};
 use crate::launch::quoted;
 
 /// Writes the address in its argument to standard output. A node that can fetch toolchains has Python, but may lack `curl`.
@@ -53,4 +54,48 @@ fn download(node: &Node) -> Read<String> {
         ),
         None => commands,
     })
+}
+
+/// Makes instances, one-off commands and release commands write the templates first.
+pub(super) fn add_templates(application: &Node, spec: &mut VersionSpec) -> Read<()> {
+    let Some(templates) = application.get("templates") else {
+        return Ok(());
+    };
+    let mut commands = Vec::new();
+    for entry in templates.entries() {
+        commands.push(write_template(&entry.key, &text(&entry.value)?));
+    }
+    let types = spec.instance_types.iter_mut();
+    for instance_type in types.filter(|instance_type| instance_type.runtime.image().is_none()) {
+        let commands = commands.clone();
+        instance_type.startup.insert(0, ShellScript { commands });
+    }
+    let release = spec.release.iter_mut().map(|release| &mut release.script);
+    for script in release.filter(|script| !script.commands.is_empty()) {
+        script.commands.splice(..0, commands.clone());
+    }
+    Ok(())
+}
+
+/// The shell only joins the texts and the values, so nothing in them is run. The file may have secrets.
+fn write_template(path: &str, template: &str) -> String {
+    let path = match path.strip_prefix("/tmp/") {
+        Some(below) => format!("\"${{TMPDIR:-/tmp}}\"/{}", quoted(below)),
+        None => quoted(&format!("./{path}")),
+    };
+    let content: String = parts(template).map(shell_word).collect();
+    format!("(text={content}\nprintf %s \"$text\" | install -D -m 600 /dev/stdin {path})")
+}
+
+fn shell_word(part: Part<'_>) -> String {
+    match part {
+        Part::Text(text) => quoted(text),
+        Part::Reference { name, modifier } => {
+            let mut operators = [":-", ":+", ":?", "-", "+", "?"].into_iter();
+            let known =
+                operators.find_map(|operator| Some((operator, modifier.strip_prefix(operator)?)));
+            let (operator, text) = known.unwrap_or(("-", ""));
+            format!("${{{name}{operator}{}}}", quoted(text))
+        }
+    }
 }
