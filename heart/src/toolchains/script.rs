@@ -37,7 +37,8 @@ const INSTALL_TIMEOUT: Span = Span::seconds(1_200);
 /// The file to which the script writes the versions.
 const VERSIONS: &str = "versions";
 /// The variables of the agent that the script gets too.
-const PROXY_VARIABLES: [&str; 6] = [
+const AGENT_VARIABLES: [&str; 7] = [
+    "DEBIAN_MIRROR",
     "http_proxy",
     "https_proxy",
     "no_proxy",
@@ -160,7 +161,7 @@ impl OriginScript<'_> {
             .unwrap_or_default();
         environment.extend(machine(paths));
         environment.extend(
-            PROXY_VARIABLES
+            AGENT_VARIABLES
                 .iter()
                 .filter_map(|name| Some(((*name).to_owned(), env::var(name).ok()?))),
         );
@@ -172,14 +173,16 @@ impl OriginScript<'_> {
             runtimes::package_manager_directories()
                 .map(|directory| format!(":{}", directory.display())),
         );
-        if self.tool.origin == Origin::CondaForge {
+        let installer = match self.tool.origin {
+            Origin::CondaForge => Some(include_str!("sources/conda.py")),
+            Origin::Debian => Some(include_str!("sources/debian.py")),
+            Origin::Npm => None,
+        };
+        if let Some(installer) = installer {
             let python = runtimes::newest_program(PYTHON).unwrap_or_else(|| "python3".into());
             environment.extend([
                 ("PYTHON".to_owned(), python.to_string_lossy().into_owned()),
-                (
-                    "INSTALLER".to_owned(),
-                    include_str!("sources/conda.py").to_owned(),
-                ),
+                ("INSTALLER".to_owned(), installer.to_owned()),
                 (
                     "CHANNEL".to_owned(),
                     self.heart.toolchain_channel.clone().into(),

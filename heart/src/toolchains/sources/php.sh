@@ -1,25 +1,17 @@
-# PHP from a release of Debian, with all its libraries, in a root of its own. apt checks signatures and digests.
+# PHP from a release of Debian, with all its libraries, in a root of its own.
 # The arguments name the extensions.
 declare -A RELEASES=([8.2]=bookworm [8.4]=trixie)
 
 list_versions() {
     for series in "${!RELEASES[@]}"; do
-        use_release "${RELEASES[$series]}"
-        # Another maker's repository may be among the sources. It fails without Debian's signature, and is not used.
-        apt-get -qq update 2> /tmp/errors || true
-        apt-cache show --no-all-versions "php$series-fpm" 2> /dev/null | sed -n -E 's/^Version: ([0-9.]+).*/\1/p' | grep . ||
-            { cat /tmp/errors >&2 && return 1; }
+        newest_version "${RELEASES[$series]}" "php$series-fpm"
     done
 }
 
 install_version() {
     local series=${VERSION%.*} root=$PREFIX/root libraries loader file priority
-    use_release "${RELEASES[$series]}"
     set -- cli fpm "$@"
-    apt-get -qq --yes --download-only --no-install-recommends install composer "${@/#/php$series-}" > /dev/null
-    for file in /tmp/apt/archives/*.deb; do
-        dpkg-deb --extract "$file" /tmp/root
-    done
+    unpack with-dependencies "${RELEASES[$series]}" /tmp/root composer "${@/#/php$series-}"
 
     libraries=usr/lib/$(uname -m)-linux-gnu
     mkdir -p "$root/$libraries" "$PREFIX"/{bin,sbin,conf.d}
