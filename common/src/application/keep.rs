@@ -155,6 +155,17 @@ impl KeptPath {
         }
     }
 
+    /// The same for a path that is known to be a database if it has an extension.
+    ///
+    /// # Errors
+    /// If it cannot be a volume.
+    pub fn found_in_image(text: &str) -> Result<Self, KeepError> {
+        match Self::in_image(text) {
+            Err(KeepError::FileInImage(path)) => Ok(Self(path)),
+            other => other,
+        }
+    }
+
     /// True for a path in an image.
     #[must_use]
     pub fn is_in_image(&self) -> bool {
@@ -224,7 +235,7 @@ impl<'de> Deserialize<'de> for KeptPath {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let path = if text.starts_with('/') {
-            Self::in_image(&text)
+            Self::found_in_image(&text)
         } else {
             Self::try_from(text)
         };
@@ -368,6 +379,18 @@ pub struct AssignedKeep {
     /// The instances that wrote to these paths before they were kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub writers: Vec<InstanceId>,
+    /// The kept directories of the previous release that become volumes, until the update has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inheritance: Option<Inheritance>,
+}
+
+/// Kept directories whose files the volumes with the same names start with.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Inheritance {
+    /// The name of the directory that stores them.
+    pub directory: String,
+    /// The paths.
+    pub paths: Vec<KeptPath>,
 }
 
 /// Files that an instance has written where they do not persist.

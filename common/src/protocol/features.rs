@@ -170,6 +170,8 @@ features! {
         KeptImageFiles: "kept databases of images",
         ReplacedPaths: "keeping a path instead of another",
         RecipeSupport: "the end of a recipe's support",
+        JobFindings: "adding findings to a job",
+        InheritedVolumes: "volumes that inherit kept directories",
         SetAsideCopies: "the places and times of data that was set aside",
         CompleteClusterBackups: "scheduled backups of the cluster with its services, and accepting the risk without them",
     ],

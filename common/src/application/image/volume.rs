@@ -70,7 +70,14 @@ impl Volume {
     #[must_use]
     pub fn kept_path(&self) -> Option<KeptPath> {
         let ending = if self.is_file { "" } else { "/" };
-        KeptPath::in_image(&format!("{}{ending}", self.path)).ok()
+        KeptPath::found_in_image(&format!("{}{ending}", self.path)).ok()
+    }
+
+    /// True if it has the name of this kept directory.
+    #[must_use]
+    pub fn is_named_after(&self, path: &KeptPath) -> bool {
+        let name = path.path().to_string_lossy().replace('/', "+");
+        !self.is_file && path.is_directory() && !path.is_in_image() && self.name == name
     }
 
     /// The path of its directory or its file in the service.
@@ -135,6 +142,23 @@ impl ImageSpec {
 }
 
 impl VersionSpec {
+    /// The directories among an earlier version's kept paths that its volumes start with. Only a safe update stops
+    /// everything that writes to them first.
+    #[must_use]
+    pub fn inherited_paths(&self, earlier: &[KeptPath]) -> Vec<KeptPath> {
+        let has_volume = |path: &KeptPath| {
+            // Workers start only when the update has ended.
+            let types = self.instance_types.iter().filter(|spec| !spec.standalone);
+            let mut volumes = types
+                .filter_map(|spec| spec.runtime.image())
+                .flat_map(|image| &image.volumes);
+            volumes.any(|volume| volume.is_named_after(path))
+        };
+        let is_inherited =
+            |path: &&KeptPath| self.backs_up && !path.is_in(&self.keep) && has_volume(path);
+        earlier.iter().filter(is_inherited).cloned().collect()
+    }
+
     /// Gives each image its own volume at a kept path, unless it has one for it.
     pub(crate) fn add_volume(&mut self, path: &KeptPath) -> Result<(), KeepError> {
         for spec in &mut self.instance_types {

@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use common::application::image::container::fill_values;
 use common::application::image::{ImageConfig, ImageSpec, RestartPolicy, VOLUMES, Volume};
-use common::application::keep::AssignedKeep;
+use common::application::keep::{AssignedKeep, Inheritance, KeptPath};
 use common::application::{RuntimeSpec, StopSignal};
 use common::assignment::{Subject, service_of_directory};
 use common::id::{InstanceId, InstanceTypeName};
@@ -134,7 +134,20 @@ impl Shared {
         Ok(volumes::NewVolume {
             volume: volume.clone(),
             writers,
+            inherited: self.inherited(process, volume),
         })
+    }
+
+    /// The directory with the kept paths of the previous release, and the path in it that a volume inherits.
+    fn inherited(
+        &self,
+        process: &ContainedProcess<'_>,
+        volume: &Volume,
+    ) -> Option<(PathBuf, KeptPath)> {
+        let Inheritance { directory, paths } = process.keep?.inheritance.as_ref()?;
+        let path = paths.iter().find(|path| volume.is_named_after(path))?;
+        let data = self.directories.data(process.subject.application_id);
+        Some((data.join(directory), path.clone()))
     }
 
     async fn add_volumes(
@@ -179,6 +192,11 @@ impl Shared {
         let mut new = Vec::new();
         // Inner volumes come first, so that they get their own files.
         for volume in all.iter().rev() {
+            if self.inherited(process, volume).is_some() {
+                let (volume, store, release) =
+                    (volume.clone(), store.clone(), process.subject.version);
+                keep::blocking(move || volumes::set_aside(&volume, &store, release)).await?;
+            }
             if store.join(&volume.name).symlink_metadata().is_err() {
                 new.push(self.new_volume(process, volume).await?);
             }

@@ -187,6 +187,40 @@ impl Recovery {
         Ok(())
     }
 
+    /// Copies the contents of a directory below `source` into `target`, and gives them the owner of `target`. Blocks.
+    pub(crate) fn copy_directory(
+        &self,
+        source: &File,
+        path: &Path,
+        target: &Path,
+    ) -> io::Result<()> {
+        let directory = match open_below(source, path, OFlags::DIRECTORY) {
+            // No process has used the path yet.
+            Err(Errno::NOENT) => return Ok(()),
+            opened => opened?,
+        };
+        let (owner, mut pending) = (target.metadata()?, vec![PathBuf::from(".")]);
+        while let Some(parent) = pending.pop() {
+            let opened = open_below(&directory, &parent, OFlags::DIRECTORY)?;
+            for entry in fs::read_dir(descriptor_path(&opened))? {
+                let entry = entry?;
+                self.check_space(entry.metadata()?.len())?;
+                let entry = parent.join(entry.file_name());
+                let copy = target.join(&entry);
+                copy_entry(&directory, &entry, &copy)?;
+                // A socket has no copy.
+                let Ok(copied) = copy.symlink_metadata() else {
+                    continue;
+                };
+                lchown(&copy, Some(owner.uid()), Some(owner.gid()))?;
+                if copied.is_dir() {
+                    pending.push(entry);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Sparse files and hard links grow in a copy, and the heart has no quota.
     fn check_space(&self, needed: u64) -> io::Result<()> {
         let free = self

@@ -7,6 +7,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use common::application::image::Volume;
+use common::application::keep::KeptPath;
+use common::id::VersionNumber;
 use host::{create_private_directory, set_owner, sync_directory};
 use package::ImageTree;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with, syncfs};
@@ -19,6 +21,26 @@ use crate::sandbox::{descriptor_path, open_below};
 pub(crate) struct NewVolume {
     pub(crate) volume: Volume,
     pub(crate) writers: Vec<FileWriter>,
+    /// The directory that stores kept paths, and the path in it whose files it starts with.
+    pub(crate) inherited: Option<(PathBuf, KeptPath)>,
+}
+
+/// Renames a volume that an earlier update has left, because the kept files may have changed since. Blocks.
+///
+/// This happens once for each release: the new name exists afterwards, if only as an empty directory.
+pub(crate) fn set_aside(volume: &Volume, store: &Path, release: VersionNumber) -> io::Result<()> {
+    let earlier = store.join(format!("{}.before-{release}", volume.name));
+    if earlier.symlink_metadata().is_ok() {
+        return Ok(());
+    }
+    match fs::rename(store.join(&volume.name), &earlier) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            fs::create_dir(&earlier)?;
+            set_owner(&earlier, Some(store.metadata()?.uid()))?;
+        }
+        renamed => renamed?,
+    }
+    sync_directory(store)
 }
 
 /// Creates a volume in `store`, unless it exists. If the image has no such directory, it belongs to `user`. Blocks.
@@ -60,7 +82,11 @@ pub(crate) fn create(
 
 /// Fills `staged` with the image's directory and the changes of the instances.
 fn stage_directory(
-    NewVolume { volume, writers }: &NewVolume,
+    NewVolume {
+        volume,
+        writers,
+        inherited,
+    }: &NewVolume,
     staged: &Path,
     (tree, user): (&ImageTree, Option<u32>),
     recovery: &mut Recovery,
@@ -74,7 +100,9 @@ fn stage_directory(
         }
         Err(error) => return Err(error),
     }
-    if let Some(path) = volume.kept_path() {
+    if let Some((kept, path)) = inherited {
+        recovery.copy_directory(&File::open(kept)?, path.relative(), staged)?;
+    } else if let Some(path) = volume.kept_path() {
         recovery.merge(writers, &path)?;
         // An instance that still runs may have replaced a directory with a link meanwhile.
         open_below(
@@ -88,7 +116,9 @@ fn stage_directory(
 
 /// Returns a new directory with the newest state of a database, which is first collected at `staged`.
 fn stage_file(
-    NewVolume { volume, writers }: &NewVolume,
+    NewVolume {
+        volume, writers, ..
+    }: &NewVolume,
     staged: &Path,
     tree: &ImageTree,
     recovery: &mut Recovery,

@@ -7,7 +7,7 @@
 //! commands, a failed deployment and a rollback all find the same data.
 
 use common::application::image::VOLUMES;
-use common::application::keep::{self, AssignedKeep, KeepError, KeptPath};
+use common::application::keep::{self, AssignedKeep, Inheritance, KeepError, KeptPath};
 use common::assignment::with_provider;
 use common::id::{ApplicationId, ApplicationName, InstanceId, NodeId, WorkspaceStub};
 use common::instance::InstanceGoal;
@@ -22,6 +22,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::records::updates::UpdateStage;
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
@@ -202,7 +203,8 @@ impl Application {
         let carried = self.carry_over.paths.iter().filter(|one| one.is_in(all));
         let (volumes, carried): (Vec<_>, Vec<_>) =
             carried.cloned().partition(KeptPath::is_in_image);
-        (!all.is_empty()).then(|| AssignedKeep {
+        let inheritance = self.inheritance(version);
+        (!all.is_empty() || inheritance.is_some()).then(|| AssignedKeep {
             directory: self.directory(&service.name),
             paths,
             carried,
@@ -211,6 +213,23 @@ impl Application {
                 .map(|one| one.path().display().to_string())
                 .collect(),
             writers: self.carry_over.writers.clone(),
+            inheritance,
+        })
+    }
+
+    /// The kept directories that the volumes of a version start with, while an update leads to it.
+    fn inheritance(&self, version: &Version) -> Option<Inheritance> {
+        let update = self
+            .update
+            .filter(|update| update.version == version.number)?;
+        let has_stopped = update.stage >= UpdateStage::Migrating;
+        let current = has_stopped.then(|| self.current_version())??;
+        let paths = version.spec.inherited_paths(&current.spec.keep);
+        let mut directories = current.directories();
+        let service = directories.find(|service| service.name.as_str() == keep::SERVICE)?;
+        (!paths.is_empty()).then(|| Inheritance {
+            directory: self.directory(&service.name),
+            paths,
         })
     }
 

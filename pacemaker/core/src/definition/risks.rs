@@ -163,9 +163,18 @@ pub(super) fn endangered_data(
             );
         }
     }
+    let code = wanted.code.as_ref();
+    let inherited = code.map_or_else(Vec::new, |code| {
+        code.spec.inherited_paths(running.kept_paths())
+    });
     for path in running.kept_paths() {
         let name = path.to_string();
-        if !path.is_in(wanted.kept_paths()) {
+        if inherited.contains(path) {
+            let text = format!(
+                "the release has a volume instead of `{path}`. Only a safe update copies the files there, and it sets aside what that volume has already"
+            );
+            add(Part::KeptPath, &name, text);
+        } else if !path.is_in(wanted.kept_paths()) {
             add(
                 Part::KeptPath,
                 &name,

@@ -38,6 +38,26 @@ fn refusal(reason: impl std::fmt::Display) -> Rejection {
 }
 
 impl Draft<'_> {
+    /// Refuses a release whose volumes would miss the kept directories that they are named after.
+    fn check_inheritance(&self) -> Result<(), Rejection> {
+        if self
+            .spec
+            .inherited_paths(self.before.kept_paths())
+            .is_empty()
+        {
+            return Ok(());
+        }
+        if !self.request.options.promote {
+            return Err(invalid(
+                "kept files become volumes only in a safe update: leave out --no-promote"
+                    .to_owned(),
+            ));
+        }
+        let (reports, node) = (self.surroundings.reports, self.application.data_node);
+        self.state
+            .check_hearts_keep(reports, Feature::InheritedVolumes, node)
+    }
+
     /// Keeps the paths of `pm keep`, and the `suggested` ones unless the application is better off without them.
     pub(super) fn keep_paths(&mut self, suggested: &[KeptPath]) -> Result<(), Rejection> {
         let (state, reports) = (self.state, self.surroundings.reports);
@@ -60,6 +80,7 @@ impl Draft<'_> {
         if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
             state.check_hearts_keep_paths(reports, &self.spec.keep, None)?;
         }
+        self.check_inheritance()?;
         new.retain(|path| !path.is_in(&self.spec.keep));
         let protocol = state.common_protocol(reports);
         if new.iter().any(|path| !protocol.supports(path.feature())) {
