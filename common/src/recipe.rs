@@ -21,6 +21,8 @@ pub struct Recipe {
     pub reviewed: Option<Timestamp>,
     /// True if it was only run with a stand-in for its program.
     pub is_untried: bool,
+    /// The name of its program, as its makers write it.
+    pub title: String,
     /// One line for the list of recipes.
     pub description: String,
     /// The settings to ask for.
@@ -161,9 +163,10 @@ mod tests {
         );
         assert_eq!(installed("gitea", "28.4.0").warnings(now), [""; 0]);
         assert_eq!(
-            installed("mediawiki", "1.39").warnings(now),
-            ["mediawiki 1.39 has had no security fixes since 2025-12-31"]
+            installed("redmine", "5.0").warnings(now),
+            ["redmine 5.0 has had no security fixes since 2025-09-21"]
         );
+        assert_eq!(installed("mediawiki", "1.39").warnings(now).len(), 2);
     }
 
     #[test]
@@ -175,6 +178,7 @@ mod tests {
             },
             reviewed: parse_day("2030-01-01"),
             is_untried: false,
+            title: String::new(),
             description: String::new(),
             questions: Vec::new(),
             first_steps: String::new(),

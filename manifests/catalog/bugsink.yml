@@ -4,6 +4,7 @@ recipe:
   version: &version "2.6.2"
   reviewed: "2026-12-30"
   supported_until: "2027-06-30"
+  title: Bugsink
   description: Collects the errors of your applications, sent by the Sentry SDKs
   questions:
     - {name: ADMIN_EMAIL, prompt: The administrator's email address}

@@ -1,9 +1,10 @@
 manifest: {format: 1}
 recipe:
   name: changedetection
-  version: &version "0.60.10"
-  reviewed: "2026-12-30"
-  supported_until: "2026-12-11" # 0.71.3 has fixes, but its dependency changedetection.io-skin-bookstyle was not found
+  version: &version "0.71.3"
+  reviewed: "2026-12-31"
+  supported_until: "2027-06-30"
+  title: changedetection.io
   description: Watches web pages, and notifies you when they change
   questions:
     - {name: ADMIN_PASSWORD, prompt: The password for signing in, password: true}
@@ -39,7 +40,10 @@ application:
           commands:
             - python -m venv .venv
             - .venv/bin/pip install --quiet pip==26.3.1 # older ones cannot select by date
-            - .venv/bin/pip install --quiet --uploaded-prior-to "$DEPENDENCIES_BEFORE" "changedetection.io==$VERSION"
+            - .venv/bin/pip install --quiet --no-deps "changedetection.io==$VERSION"
+            # It needs neither its further skins, nor its tests, nor a driver for browsers.
+            - sed -nE '/-skin-|pytest|selenium/d; s/^Requires-Dist. //p' .venv/lib/*/*/changedetection*/METADATA > requirements.txt
+            - .venv/bin/pip install --quiet --no-warn-conflicts --uploaded-prior-to "$DEPENDENCIES_BEFORE" -r requirements.txt
   release:
     commands:
       # Otherwise, the first start adds examples that poll other people's sites.

@@ -6,6 +6,7 @@ recipe:
   reviewed: "2026-12-30"
   supported_until: "2027-03-31"
   untried: true
+  title: Gitea
   description: Git repositories with issues, pull requests and wikis
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}
@@ -35,11 +36,11 @@ application:
       architecture: aarch64
   env: {PUBLIC_URL: "${{app.url}}"}
   files:
-    # Gitea reads its settings only from a file, so this wrapper writes one for every command.
     gitea: |
       #!/bin/sh
-      set -eu
-      cat > /tmp/app.ini <<INI
+      exec "$HOME/bin/gitea" --config /tmp/app.ini "$@"
+  templates:
+    /tmp/app.ini: |
       WORK_PATH = $HOME/data
       [server]
       ROOT_URL = $PUBLIC_URL/
@@ -61,7 +62,7 @@ application:
       JWT_SECRET = $JWT_SECRET
       [service]
       DISABLE_REGISTRATION = true
-      REQUIRE_SIGNIN_VIEW = true
+      REQUIRE_SIGNIN_VIEW = ${REQUIRE_SIGNIN_VIEW:-true}
       [openid]
       ENABLE_OPENID_SIGNIN = false
       [session]
@@ -71,8 +72,6 @@ application:
       [log]
       LEVEL = Warn
       ${EXTRA_CONFIG:-}
-      INI
-      exec "$HOME/bin/gitea" --config /tmp/app.ini "$@"
   release:
     commands:
       - ./gitea migrate

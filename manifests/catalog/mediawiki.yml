@@ -5,6 +5,7 @@ recipe:
   version: "1.43"   # Debian 13's series
   reviewed: "2026-12-30"
   supported_until: "2027-12-31"
+  title: MediaWiki
   description: A private wiki, with the software behind Wikipedia
   questions:
     - {name: SITE_NAME, prompt: The wiki's name, default: Wiki}

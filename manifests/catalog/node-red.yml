@@ -4,6 +4,7 @@ recipe:
   version: &version "5.0.7"
   reviewed: "2026-12-30"
   supported_until: "2027-06-30"
+  title: Node-RED
   description: Connects devices and services with flows that you draw in the browser
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}

@@ -5,6 +5,7 @@ recipe:
   version: &version "3.9.4"
   reviewed: "2026-12-30"
   supported_until: "2027-06-30"
+  title: Radicale
   description: Calendars and contacts, over CalDAV and CardDAV
   questions:
     - {name: ADMIN_USER, prompt: The first user's name, default: admin}

@@ -2,9 +2,11 @@ manifest: {format: 1}
 
 recipe:
   name: redmine
-  version: &version "5.0"   # Debian 12's series
-  reviewed: "2026-12-30"
-  supported_until: "2025-09-21"
+  version: "6.1"
+  reviewed: "2026-12-31"
+  supported_until: "2027-06-30"
+  untried: true
+  title: Redmine
   description: Project management with issues, time tracking and wikis
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}
@@ -17,61 +19,49 @@ recipe:
 application:
   name: redmine
   backup_first: true
-  # dbconfig-no-thanks keeps the package from setting up a database of its own.
-  apt: [redmine, redmine-pgsql, dbconfig-no-thanks, puma]
-  keep: [files/]
   secrets: {SECRET_KEY_BASE: "hex:128"}
-  # Rails would take a variable called VERSION as the migration to go to.
-  env: {REDMINE_VERSION: *version, PUBLIC_URL: "${{app.url}}", RAILS_ENV: production, RAILS_LOG_TO_STDOUT: "1", LANG: C.UTF-8}
-  files:
-    lib/tasks/first_run.rake: |
-      # The migrations create the user admin with the password admin.
-      task first_run: :environment do
-        next if User.default_admin_account_changed?
-        [User, EmailAddress, Setting].each(&:reset_column_information)
-        User.transaction do
-          User.find_by!(login: "admin").update!(
-            login: ENV["ADMIN_USER"], mail: ENV["ADMIN_EMAIL"], password: ENV["ADMIN_PASSWORD"], must_change_passwd: false)
-          Setting.self_registration = "0"
-          Setting.login_required = "1"
-          Redmine::DefaultData::Loader.load("en") if Redmine::DefaultData::Loader.no_data?
-        end
-      end
-  prepare:
-    commands:
-      - plugin: paasmaker.prepare.shell
-        parameters:
-          commands:
-            - |
-              found=$(sed -nE 's/^ *(MAJOR|MINOR) *= *([0-9]+).*/\2/p' /usr/share/redmine/lib/redmine/version.rb | paste -sd.)
-              [ "$found" = "$REDMINE_VERSION" ] || { echo "This recipe needs Redmine $REDMINE_VERSION, but Debian has $found." >&2; exit 1; }
-            # Redmine writes next to its code, so it runs from a copy. Debian's build looks for its data in instances/default.
-            - tar -C /usr/share/redmine -ch --exclude=database.yml app bin config config.ru db lib public Gemfile Rakefile | tar -x
-            - mkdir -p instances log tmp public/plugin_assets && ln -s .. instances/default
-            - |
-              echo 'production: {adapter: postgresql}' > config/database.yml   # Rails adds DATABASE_URL
-              echo '<%= ENV.fetch("EXTRA_CONFIG", "default: {}") %>' > config/configuration.yml
-              printf 'gem "pg"\ngem "puma"\n' > Gemfile.local
-              # `bundle install` would create /var/lib/gems, which a server without Ruby lacks.
-              /usr/bin/ruby /usr/bin/bundle lock --local
-            - |
-              # Links in emails use these settings.
-              cat >> config.ru <<'END'
-              Setting.protocol, Setting.host_name = ENV.fetch("PUBLIC_URL").split("://")
-              END
+  env: {PUBLIC_URL: "${{app.url}}", REDMINE_NO_DB_MIGRATE: "1"}
   release:
-    commands: [/usr/bin/ruby bin/rake db:migrate SCHEMA=/dev/null VERBOSE=false, /usr/bin/ruby bin/rake first_run]
+    commands: [bundle exec rake db:migrate SCHEMA=/dev/null VERBOSE=false, bundle exec rake first_run]
 
 instances:
   - name: web
     runtime:
-      plugin: paasmaker.runtime.shell
+      plugin: paasmaker.runtime.image
       version: 1
-      # Only Debian's Ruby finds Debian's gems.
-      parameters: {launch_command: "/usr/bin/ruby /usr/bin/bundle exec puma --bind tcp://0.0.0.0:%(port)d", start_timeout: 120}
+      parameters:
+        image: redmine:6.1
+        auto_update: true   # the tag gets the security fixes of its series
+        user: redmine
+        # Earlier recipes kept the directory `files`, which a volume with that name inherits.
+        volumes: ["files:/usr/src/redmine/files"]
+        contents:
+          # Rails adds DATABASE_URL. Redmine's Gemfile looks for a line that begins with `adapter`.
+          /usr/src/redmine/config/database.yml: |
+            production:
+              adapter: postgresql
+          /usr/src/redmine/config/configuration.yml: '<%= ENV.fetch("EXTRA_CONFIG", "default: {}") %>'
+          /usr/src/redmine/config.ru: |
+            require_relative "config/environment"
+            # Links in emails use these settings.
+            Setting.protocol, Setting.host_name = ENV.fetch("PUBLIC_URL").split("://")
+            run Rails.application
+          /usr/src/redmine/lib/tasks/first_run.rake: |
+            # The migrations create the user admin with the password admin.
+            task first_run: :environment do
+              next if User.default_admin_account_changed?
+              [User, EmailAddress, Setting].each(&:reset_column_information)
+              User.transaction do
+                User.find_by!(login: "admin").update!(
+                  login: ENV["ADMIN_USER"], mail: ENV["ADMIN_EMAIL"], password: ENV["ADMIN_PASSWORD"], must_change_passwd: false)
+                Setting.self_registration = "0"
+                Setting.login_required = "1"
+                Redmine::DefaultData::Loader.load("en") if Redmine::DefaultData::Loader.no_data?
+              end
+            end
     health: {path: /login, interval: 30s, timeout: 10s}
     crons:
-      - {name: prune, runspec: "20 4 * * *", command: "/usr/bin/ruby bin/rake redmine:attachments:prune redmine:tokens:prune"}
+      - {name: prune, runspec: "20 4 * * *", command: "bundle exec rake redmine:attachments:prune redmine:tokens:prune"}
 
 services:
   - {name: db, plugin: paasmaker.service.postgres}

@@ -5,6 +5,7 @@ recipe:
   version: &version "1.163.2"
   reviewed: "2026-12-30"
   supported_until: "2027-06-30"
+  title: Synapse
   description: A Matrix server for team chat, used with clients such as Element
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name (in lower case), default: admin}

@@ -4,6 +4,7 @@ recipe:
   version: &version "6.10.4"
   reviewed: "2026-12-30"
   supported_until: "2027-06-25"
+  title: Verdaccio
   description: A registry for your private npm packages
   questions:
     - {name: ADMIN_USER, prompt: The first user's name, default: admin}

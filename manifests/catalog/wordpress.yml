@@ -5,6 +5,7 @@ recipe:
   version: "6.8"   # Debian 13's series, from which WordPress updates itself
   reviewed: "2026-12-30"
   supported_until: "2028-08-09"
+  title: WordPress
   description: Websites and blogs
   questions:
     - {name: ADMIN_USER, prompt: The administrator's user name, default: admin}
@@ -66,8 +67,15 @@ application:
       #!/bin/bash -e
       # Copies the package's WordPress to the site, unless that has the same or a newer one.
       version() { sed -n "s/^\$wp_version = '\(.*\)';/\1/p" "$1/wp-includes/version.php" 2> /dev/null || true; }
-      if [ -e site/.installed ] && printf '%s\n' "$(version core)" "$(version site)" | sort -CV; then exit; fi
-      [ -e site/.installed ] || cp -a public/wp-content site
+      if [ -e site/.installed ]; then
+        # After a rollback, an earlier recipe's release may have got more files.
+        find public/wp-content -newer site/.installed ! -type d -printf 'wp-content/%P\0' |
+          tar -C public -c --null -T - | tar -C site -x --skip-old-files
+        touch site/.installed
+        if printf '%s\n' "$(version core)" "$(version site)" | sort -CV; then exit; fi
+      else
+        cp -a public/wp-content site
+      fi
       tar -C core -c --exclude=./wp-content . | tar -C site -x
       tar -C core -c wp-content | tar -C site -x --skip-old-files
       touch site/.installed

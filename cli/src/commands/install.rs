@@ -113,6 +113,7 @@ fn list(catalog: &Catalog, output: Output) -> CommandResult {
         });
         json!({
             "name": recipe.id.name,
+            "title": printable(&recipe.title),
             "version": recipe.id.version,
             "reviewed": recipe.reviewed.map(day),
             "supported_until": recipe.id.supported_until.map(day),

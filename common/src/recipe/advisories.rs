@@ -1,7 +1,12 @@
 //! The facts about versions that earlier catalogs have installed. Clusters warn about those applications.
 
 /// Holes through which strangers get in: the recipe, its first version without the hole, and the effect.
-pub(super) const HOLES: [(&str, &str, &str); 2] = [
+pub(super) const HOLES: [(&str, &str, &str); 3] = [
+    (
+        "mediawiki",
+        "1.43",
+        "visitors may be able to read the pages of a private wiki (CVE-2026-132736)",
+    ),
     (
         "gitea",
         "1.27.1",
@@ -15,7 +20,8 @@ pub(super) const HOLES: [(&str, &str, &str); 2] = [
 ];
 
 /// The ends of support for the recipes that had no `supported_until`: the recipe, its version, and the day.
-pub(super) const ENDED: [(&str, &str, &str); 2] = [
+pub(super) const ENDED: [(&str, &str, &str); 3] = [
+    ("changedetection", "0.60.10", "2026-12-11"),
     ("mediawiki", "1.39", "2025-12-31"),
     ("redmine", "5.0", "2025-09-21"),
 ];

@@ -37,6 +37,11 @@ pub(super) static RECIPE: Table = Table {
             Shape::Boolean,
         ),
         Key::optional(
+            "title",
+            "The name of its program, as its makers write it.",
+            Shape::Text(&rule::VARIABLE),
+        ),
+        Key::optional(
             "description",
             "One line for the list of recipes.",
             Shape::Text(&rule::VARIABLE),

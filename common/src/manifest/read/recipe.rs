@@ -32,6 +32,10 @@ pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
         },
         reviewed: optional(node, "reviewed")?.as_deref().and_then(parse_day),
         is_untried: boolean(node, "untried")?,
+        title: text(
+            node.get("title")
+                .map_or_else(|| require(node, "name"), Ok)?,
+        )?,
         description: optional(node, "description")?.unwrap_or_default(),
         questions: questions.collect::<Read<_>>()?,
         first_steps: optional(node, "first_steps")?.unwrap_or_default(),
