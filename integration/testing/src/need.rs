@@ -100,6 +100,12 @@ pub const POSTGRES_17: Need = new("PostgreSQL 17 and an older one", INSTALL, || 
 pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || {
     cached("mongodb-registry")
 });
+/// The same with a stand-in for `redmine:6.1`.
+pub const REDMINE_IMAGE: Need = new(
+    "an image of Redmine",
+    "scripts/install-test-tools --soak",
+    || cached("redmine-registry"),
+);
 /// The program, whose name has its version.
 pub const PHP_FPM: Need = new("php-fpm", "apt-get install php-fpm", || {
     entries("/usr/sbin").find(|path| path.to_string_lossy().contains("/php-fpm"))

@@ -1,207 +1,43 @@
 //! `pm install`, and safe updates. Each recipe has a script in `catalog/` that uses the application as a person would.
 
-use std::fs;
+mod inheritance;
+pub(crate) mod site;
+pub(crate) mod trial;
+
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use common::digest::Digest;
-use integration::{DevOptions, DevProcess, PmOutput, eventually, pm_program};
-use serde_json::Value;
+use integration::{DevOptions, DevProcess, eventually};
 use testing::{need, require};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
+use self::site::Site;
+use self::trial::Trial;
 use crate::needs::write;
+use crate::notifications::Receivers;
 use crate::toolchains::mirror::Mirror;
 
-/// The exit code of a script that does not find its text.
-const ABSENT: i32 = 3;
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
-/// Runs `pm` with only the test's own time limit, because a build downloads for minutes.
 async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
-    let output = Command::new(pm_program()?)
-        .args(line.split(' '))
-        .env("XDG_CONFIG_HOME", dev.config_home())
-        .env_remove("PM_URL")
-        .env_remove("PM_TOKEN")
-        .env_remove("PM_WORKSPACE")
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output();
-    Ok(PmOutput::from(output.await?).success()?.stdout)
+    Site::Dev(dev).run(&format!("pm {line}")).await
 }
 
-/// The script of a recipe, with what it needs to sign in.
-struct Visitor {
-    script: PathBuf,
-    variables: Vec<(&'static str, String)>,
-}
-
-impl Visitor {
-    /// Returns the exit code and the output, unless the script fails.
-    async fn run(&self, action: &str) -> Result<(i32, String)> {
-        let mut command = Command::new("python3");
-        command.arg("-B").arg(&self.script).args(action.split(' '));
-        let output = command.envs(self.variables.clone()).output().await?;
-        let code = output.status.code().unwrap_or(1);
-        let is_absent = code == ABSENT && action.starts_with("read");
-        ensure!(
-            code == 0 || is_absent,
-            "{action}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok((code, String::from_utf8(output.stdout)?.trim().to_owned()))
-    }
-}
-
-/// The form in which a recipe is installed first.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Beginning {
-    /// As it is, but with the older version that its script names.
-    Current,
-    /// As format 4 had it.
-    Released,
-}
-
-/// A recipe's text. Tests cannot reach Gitea's downloads, so a server offers conda-forge's older build instead.
-async fn read_recipe(dev: &DevProcess, name: &str) -> Result<(String, Option<Child>)> {
-    let recipe = fs::read_to_string(root().join(format!("../manifests/catalog/{name}.yml")))?;
-    if name != "gitea" {
-        return Ok((recipe, None));
-    }
-    let (directory, address) = (
-        dev.directory().join("stand-in"),
-        testing::reserved_address(),
-    );
-    let mut command = Command::new("python3");
-    command
-        .arg(root().join("tests/it/catalog/stand_in.py"))
-        .arg(&directory)
-        .arg(address.port().to_string());
-    let mut server = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let mut output = BufReader::new(server.stdout.take().context("a pipe")?).lines();
-    let checksum = output
-        .next_line()
-        .await?
-        .context("the stand-in prints its checksum")?;
-    let lines = recipe.lines().map(|line| match line.split_once(": ") {
-        Some((key, _)) if key.ends_with("- url") => format!("{key}: http://{address}/bin/gitea\n"),
-        Some((key, _)) if key.ends_with(" sha256") => format!("{key}: \"{checksum}\"\n"),
-        _ => format!("{line}\n"),
-    });
-    Ok((lines.collect(), Some(server)))
-}
-
-/// X10: WordPress applies a security update, which is still there after a restart.
-async fn check_own_update(dev: &DevProcess, visitor: &Visitor) -> Result<()> {
-    let script = include_str!("catalog/wordpress_updates.php");
-    PmOutput::with_input(&dev.config_home(), &["run", "mine", "--", "php"], script)
-        .await?
-        .success()?;
-    eventually("its cron has updated it", async || {
-        dev.get(&DevProcess::host("mine"), "/wp-cron.php")
-            .await
-            .ok()?;
-        pm(dev, "run mine -- grep 6.8.99 site/wp-includes/version.php")
-            .await
-            .ok()?;
-        pm(dev, "run mine -- test ! -e site/.maintenance")
-            .await
-            .ok()
-    })
-    .await?;
-    pm(dev, "restart mine").await?;
-    pm(dev, "run mine -- grep 6.8.99 site/wp-includes/version.php").await?;
-    visitor.run("guard").await?;
-    assert_eq!(visitor.run("read first").await?.0, 0);
-    Ok(())
-}
-
-async fn start_with_toolchains() -> Result<(DevProcess, Mirror)> {
+/// Installs the released form of a recipe, with an older version if its script names one, and updates it.
+async fn check_update(name: &str) -> Result<()> {
     let mirror = Mirror::start(Ipv4Addr::LOCALHOST).await?;
     let options = DevOptions {
         arguments: vec![format!("--toolchains={}/conda-forge", mirror.url)],
         ..DevOptions::default()
     };
-    Ok((DevProcess::start_with(options).await?, mirror))
-}
-
-/// Installs a recipe, writes, restarts, updates it if it was older, and restores.
-async fn check_recipe(name: &str, beginning: Beginning) -> Result<()> {
-    let (dev, _mirror) = start_with_toolchains().await?;
-    let mut visitor = Visitor {
-        script: root().join(format!("tests/it/catalog/{name}.py")),
-        variables: vec![
-            ("ROUTER", dev.router()?.to_string()),
-            ("ADMIN_USER", "admin".to_owned()),
-            ("ADMIN_EMAIL", "admin@example.com".to_owned()),
-        ],
-    };
-    let (text, _stand_in) = read_recipe(&dev, name).await?;
-    let recipe = common::manifest::parse(&text)
-        .ok()
-        .and_then(|one| one.recipe)
-        .context("it is a recipe")?;
-    let (_, older) = visitor.run("older").await?;
-    let first = if beginning == Beginning::Released {
-        // The installer of the released Gitea can crash while it exits.
-        fs::read_to_string(root().join(format!("released/format-4/catalog/{name}.yml")))?
-            .replace("asyncio.run(main())", "asyncio.run(main()); os._exit(0)")
-    } else if older.is_empty() {
-        text.clone()
-    } else {
-        text.replacen(&recipe.id.version, &older, 1)
-    };
-    let catalog = write(&dev, "catalog", &[("recipe.yml", &first)])?;
-    let has_email = recipe.questions.iter().any(|one| one.name == "ADMIN_EMAIL");
-    let answer = if has_email {
-        " --set ADMIN_EMAIL=admin@example.com"
-    } else {
-        ""
-    };
-    let install = format!("install {name} --name mine --catalog {catalog}");
-
-    let installed: Value =
-        serde_json::from_str(&pm(&dev, &format!("{install}{answer} --format json")).await?)?;
-
-    for (variable, path) in [
-        ("URL", "/urls/0"),
-        ("ADMIN_PASSWORD", "/passwords/ADMIN_PASSWORD"),
-    ] {
-        let value = installed
-            .pointer(path)
-            .and_then(Value::as_str)
-            .context(path)?;
-        visitor.variables.push((variable, value.to_owned()));
+    let dev = DevProcess::start_with(options).await?;
+    let site = Site::Dev(&dev);
+    if testing::Tier::current() == testing::Tier::Soak {
+        site.run("pm cluster isolate --yes").await?;
     }
-    visitor.run("write first").await?;
-    pm(&dev, "restart mine").await?;
-    assert_eq!(visitor.run("read first").await?.0, 0);
-    if first != text {
-        write(&dev, "catalog", &[("recipe.yml", &text)])?;
-        let status = pm(&dev, &format!("status mine --catalog {catalog}")).await?;
-        assert!(
-            status.contains(&format!("version {} is available", recipe.id.version)),
-            "{status}"
-        );
-        pm(&dev, &format!("{install} --update")).await?;
-        assert_eq!(visitor.run("read first").await?.0, 0);
-    }
-    visitor.run("guard").await?;
-    pm(&dev, "service backup mine --all").await?;
-    visitor.run("write second").await?;
-    pm(&dev, "service restore mine --all --yes").await?;
-    assert_eq!(visitor.run("read first").await?.0, 0);
-    assert_eq!(visitor.run("read second").await?.0, ABSENT);
-    if name == "wordpress" {
-        check_own_update(&dev, &visitor).await?;
-    }
+
+    Trial::prepare(&site, name).await?.check_update().await?;
+
     dev.mark_passed();
     Ok(())
 }
@@ -209,36 +45,28 @@ async fn check_recipe(name: &str, beginning: Beginning) -> Result<()> {
 #[tokio::test]
 async fn recipe_is_installed_written_to_restarted_updated_and_restored() -> Result<()> {
     require(&[need::VENV]);
-    check_recipe("radicale", Beginning::Current).await
+    check_update("radicale").await
 }
 
 macro_rules! soak {
-    ($beginning:ident, $($test:ident: $recipe:literal),+) => {$(
+    ($($test:ident: $recipe:literal),+) => {$(
         #[tokio::test]
         async fn $test() -> Result<()> {
             require(&[need::ROOT, need::VENV, need::POSTGRES]);
-            check_recipe($recipe, Beginning::$beginning).await
+            check_update($recipe).await
         }
     )+};
 }
 
 soak!(
-    Current,
-    soak_bugsink: "bugsink",
-    soak_changedetection: "changedetection",
-    soak_gitea: "gitea",
-    soak_mediawiki: "mediawiki",
-    soak_node_red: "node-red",
-    soak_redmine: "redmine",
-    soak_synapse: "synapse",
-    soak_verdaccio: "verdaccio",
-    soak_wordpress: "wordpress"
-);
-
-soak!(
-    Released,
+    soak_released_bugsink: "bugsink",
+    soak_released_changedetection: "changedetection",
     soak_released_gitea: "gitea",
     soak_released_mediawiki: "mediawiki",
+    soak_released_node_red: "node-red",
+    soak_released_redmine: "redmine",
+    soak_released_synapse: "synapse",
+    soak_released_verdaccio: "verdaccio",
     soak_released_wordpress: "wordpress"
 );
 
@@ -255,7 +83,14 @@ instances: [{name: web, runtime: {plugin: paasmaker.runtime.static, version: 1, 
 /// X1
 #[tokio::test]
 async fn failed_checksum_ended_support_and_a_hole_are_reported() -> Result<()> {
-    let dev = DevProcess::start().await?;
+    let (dev, receivers) = (
+        DevProcess::start().await?,
+        Receivers::start("127.0.0.1").await?,
+    );
+    receivers
+        .add(&dev.config_home(), "/hook", &["webhook"])
+        .await?
+        .success()?;
     let address = testing::reserved_address();
     let mut server = Command::new("python3");
     server.args([
@@ -312,6 +147,48 @@ async fn failed_checksum_ended_support_and_a_hole_are_reported() -> Result<()> {
         status.contains("Run `pm install gitea --update --name gitea`"),
         "{status}"
     );
+    receivers.wait_for("/hook", "CVE-2026-59774").await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+/// Serves a template, of which the release commands keep a copy.
+const TEMPLATES: &str = r#"manifest: {format: 1}
+application:
+  name: form
+  keep: [data/]
+  env: {NAME: "$(false) 'a'  *"}
+  templates:
+    site/index.html: "it's ${NAME}, `$$NAME`, ${UNSET:-no $(false) 'one'}${NAME:+!}$UNSET"
+    /tmp/a b/port: "${PORT:-none}"
+  release: {commands: [cp site/index.html data]}
+instances: [{name: web, runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}}]
+"#;
+
+#[tokio::test]
+async fn templates_get_the_variables_of_each_process_as_text() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let page =
+        async || Ok::<_, anyhow::Error>(dev.get(&DevProcess::host("form"), "/").await?.text());
+
+    pm(
+        &dev,
+        &format!(
+            "deploy {}",
+            write(&dev, "form", &[("manifest.yml", TEMPLATES)])?
+        ),
+    )
+    .await?;
+
+    let expected = "it's $(false) 'a'  *, `$NAME`, no $(false) 'one'!";
+    assert_eq!(page().await?, expected);
+    assert_eq!(pm(&dev, "run form -- cat data/index.html").await?, expected);
+    assert_eq!(
+        pm(&dev, "run form -- stat -c %a '/tmp/a b/port'").await?,
+        "600\n"
+    );
+    pm(&dev, "env set form UNSET=set").await?;
+    assert!(page().await?.ends_with("set!set"));
     dev.mark_passed();
     Ok(())
 }

@@ -2,8 +2,9 @@
 
 mod disasters;
 mod languages;
+mod recipes;
 mod rented;
-mod servers;
+pub(crate) mod servers;
 
 use std::fs;
 use std::net::SocketAddr;

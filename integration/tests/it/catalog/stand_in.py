@@ -1,4 +1,4 @@
-"""Serves conda-forge's Gitea as a download: `stand_in.py DIRECTORY PORT`. Prints its checksum when it listens."""
+"""Serves conda-forge's Gitea as a download: `stand_in.py DIRECTORY ADDRESS`. Prints its address and checksum."""
 
 import functools
 import hashlib
@@ -16,7 +16,7 @@ asyncio.run(main())
 os._exit(0)  # rattler's threads can abort an orderly exit
 """
 
-directory, port = pathlib.Path(sys.argv[1]), int(sys.argv[2])
+directory, address = pathlib.Path(sys.argv[1]), sys.argv[2]
 installer = directory.with_suffix(".installer")
 for command in (
     [sys.executable, "-m", "venv", str(installer)],
@@ -25,6 +25,7 @@ for command in (
 ):
     subprocess.run(command, check=True, stdout=sys.stderr)
 handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=str(directory))
-with http.server.ThreadingHTTPServer(("127.0.0.1", port), handler) as server:
-    print(hashlib.sha256((directory / "bin/gitea").read_bytes()).hexdigest(), flush=True)
+with http.server.ThreadingHTTPServer((address, 0), handler) as server:
+    checksum = hashlib.sha256((directory / "bin/gitea").read_bytes()).hexdigest()
+    print(f"{address}:{server.server_port} {checksum}", flush=True)
     server.serve_forever()

@@ -33,6 +33,22 @@ up_with_mirror() {
     until pm cluster backup --accept-risk >/dev/null 2>&1 && pm cluster status >/dev/null 2>&1; do pause; done
 }
 
+# For recipes.rs. A rented server has Debian's security archive, and reaches PyPI.
+prepare_for_recipes() {
+    local address=${mirror#http://}
+    ssh one ". /etc/os-release; echo deb $mirror/debian-security \$VERSION_CODENAME-security main >>/etc/apt/sources.list
+        printf '[global]\nindex-url = $mirror/pypi/simple\ntrusted-host = $address\n' >/etc/pip.conf"
+    pm runtime add mariadb
+    pm cluster isolate open "$address"
+    fails eval "pm cluster isolate show | grep 'not isolated'"
+}
+
+become_another_system() {
+    ssh one "sed -i --follow-symlinks s/^ID=.*/ID=other/ /etc/os-release; rm /usr/bin/{apt-get,apt-cache,dpkg-deb}
+        systemctl set-environment DEBIAN_MIRROR=$mirror/debian; systemctl restart paasmaker"
+    until pm cluster status >/dev/null 2>&1; do pause; done
+}
+
 in_python() {
     file py/.python-version 3.12
     file py/requirements.txt ./native

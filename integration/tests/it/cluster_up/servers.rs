@@ -14,11 +14,11 @@ use tokio::process::{Child, Command};
 use crate::support::typed;
 
 /// The wildcard DNS service of the tests. Only the user's own list of hosts has its names.
-pub(super) const WILDCARD_DNS: &str = "wildcard.test";
+pub(crate) const WILDCARD_DNS: &str = "wildcard.test";
 
 /// Servers that are called `one`, `two` and so on, and the computer of their administrator.
-pub(super) struct Servers {
-    pub(super) network: Network,
+pub(crate) struct Servers {
+    pub(crate) network: Network,
     system: System,
     machines: Vec<Child>,
     directory: TempDir,
@@ -26,11 +26,11 @@ pub(super) struct Servers {
 
 /// The administrator's computer: a home directory with `bin/pm` and `hosts`.
 #[derive(Clone)]
-pub(super) struct Computer(pub(super) PathBuf);
+pub(crate) struct Computer(pub(crate) PathBuf);
 
 /// The software of a server.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum System {
+pub(crate) enum System {
     Empty,
     /// It also has the programs of this machine, such as database servers.
     WithPrograms,
@@ -40,11 +40,11 @@ pub(super) enum System {
 
 impl Servers {
     /// Boots up to four servers.
-    pub(super) async fn boot(count: u8) -> Result<Self> {
+    pub(crate) async fn boot(count: u8) -> Result<Self> {
         Self::boot_with(count, System::Empty).await
     }
 
-    pub(super) async fn boot_with(count: u8, system: System) -> Result<Self> {
+    pub(crate) async fn boot_with(count: u8, system: System) -> Result<Self> {
         require(&[need::ROOT, need::NSPAWN, need::SSH]);
         // Two more namespaces are for what tests put around the servers.
         let network = Network::build(count + 2)?;
@@ -79,7 +79,7 @@ impl Servers {
     }
 
     /// Boots machines from their disks, and waits for their `sshd`.
-    pub(super) async fn switch_on(&mut self, machines: &[u8]) -> Result<()> {
+    pub(crate) async fn switch_on(&mut self, machines: &[u8]) -> Result<()> {
         let (dir, network) = (self.directory.path(), &self.network);
         let debian = match self.system {
             System::Debian13 => need::DEBIAN_13_SERVER.path(),
@@ -115,26 +115,26 @@ impl Servers {
     }
 
     /// The administrator's working directory.
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    pub(super) fn computer(&self) -> Computer {
+    pub(crate) fn computer(&self) -> Computer {
         Computer(self.directory().to_owned())
     }
 
     /// Runs a command line on the administrator's computer.
-    pub(super) async fn try_run(&self, line: &str) -> Result<PmOutput> {
+    pub(crate) async fn try_run(&self, line: &str) -> Result<PmOutput> {
         self.computer().try_run(line).await
     }
 
     /// The same for one that must succeed. Returns all of its output.
-    pub(super) async fn run(&self, line: &str) -> Result<String> {
+    pub(crate) async fn run(&self, line: &str) -> Result<String> {
         self.computer().run(line).await
     }
 
     /// Runs each of these functions of a script in this directory, after some assignments of variables.
-    pub(super) async fn run_steps(&self, script: &str, variables: &str, steps: &str) -> Result<()> {
+    pub(crate) async fn run_steps(&self, script: &str, variables: &str, steps: &str) -> Result<()> {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up");
         for step in steps.split_whitespace() {
             let started = std::time::Instant::now();
@@ -147,16 +147,16 @@ impl Servers {
     }
 
     /// The hostname of a cluster that begins on this machine.
-    pub(super) fn hostname(&self, machine: u8) -> String {
+    pub(crate) fn hostname(&self, machine: u8) -> String {
         hostname(&self.network, machine)
     }
 
-    pub(super) fn port(&self, machine: u8, port: u16) -> SocketAddr {
+    pub(crate) fn port(&self, machine: u8, port: u16) -> SocketAddr {
         (self.network.address(machine), port).into()
     }
 
     /// Waits until a machine responds to a request for `host` and `path` with this text.
-    pub(super) async fn serves(
+    pub(crate) async fn serves(
         &self,
         machine: u8,
         (host, path): (&str, &str),
@@ -172,8 +172,8 @@ impl Servers {
 }
 
 impl Computer {
-    /// Runs a command line.
-    pub(super) async fn try_run(&self, line: &str) -> Result<PmOutput> {
+    /// Its `bash`, and the commands that each line must follow.
+    pub(crate) fn shell(&self) -> (Command, &'static str) {
         let dir = &self.0;
         let mut command = Command::new("unshare");
         command
@@ -190,11 +190,17 @@ impl Computer {
             .env("PM_CHECK_TARGET", "ns.example.test:53");
         let prelude =
             r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
-        typed(command, dir, &format!("{prelude}\n{line}")).await
+        (command, prelude)
+    }
+
+    /// Runs a command line.
+    pub(crate) async fn try_run(&self, line: &str) -> Result<PmOutput> {
+        let (shell, prelude) = self.shell();
+        typed(shell, &self.0, &format!("{prelude}\n{line}")).await
     }
 
     /// The same for one that must succeed. Returns all of its output.
-    pub(super) async fn run(&self, line: &str) -> Result<String> {
+    pub(crate) async fn run(&self, line: &str) -> Result<String> {
         let output = self
             .try_run(line)
             .await?

@@ -1,4 +1,4 @@
-"""A mirror of conda-forge, npm and Debian for test servers: `mirror.py ADDRESS CACHE`. Prints its port.
+"""A mirror of conda-forge, npm, PyPI and Debian for test servers: `mirror.py ADDRESS CACHE`. Prints its port.
 
 Packages never change, so they are kept in the cache. Lists of packages are fetched again by each mirror.
 """
@@ -15,8 +15,9 @@ import urllib.request
 from pathlib import Path
 
 import rattler
+from pip._internal.models.index import PyPI
 
-PACKAGES = (".conda", ".tar.bz2", ".tgz", ".deb")
+PACKAGES = (".conda", ".tar.bz2", ".tgz", ".deb", ".whl", ".tar.gz")
 CACHE = Path(sys.argv[2])
 
 
@@ -25,6 +26,12 @@ def origin(name: str) -> str:
     """Returns the URL that this machine uses for a registry."""
     if name == "conda-forge":
         return rattler.Channel(name).base_url
+    if name == "pypi":
+        return PyPI.url
+    if name == "wheels":
+        return f"https://{PyPI.file_storage_domain}/"
+    if name == "debian-security":
+        return origin("debian").rstrip("/") + "-security/"
     command = {
         "npm": ["npm", "config", "get", "registry"],
         "debian": ["apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)", "Component: main"],
@@ -69,9 +76,9 @@ class Mirror(http.server.BaseHTTPRequestHandler):
                 self.content = download_package(url)
             else:
                 self.content = download_list(url, self.headers.get("Accept", "*/*"))
-                if name == "npm":
-                    own = f"http://{self.headers['Host']}/npm/"
-                    self.content = self.content.replace(origin(name).encode(), own.encode())
+                if files := {"npm": "npm", "pypi": "wheels"}.get(name):
+                    own = f"http://{self.headers['Host']}/{files}/"
+                    self.content = self.content.replace(origin(files).encode(), own.encode())
         except urllib.error.HTTPError as error:
             status, self.content = error.code, b""
         except KeyError:
@@ -79,6 +86,8 @@ class Mirror(http.server.BaseHTTPRequestHandler):
         self.send_response(status)
         if name == "npm" and not path.endswith(PACKAGES):
             self.send_header("Content-Type", "application/json")
+        if name == "pypi":
+            self.send_header("Content-Type", "application/vnd.pypi.simple.v1+json")
         self.send_header("Content-Length", str(len(self.content)))
         self.end_headers()
 

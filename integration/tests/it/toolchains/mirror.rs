@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 /// A running mirror.
 pub(crate) struct Mirror {
     process: Child,
-    /// Its URL, below which are `/conda-forge`, `/npm` and `/debian`.
+    /// Its URL, below which are `/conda-forge`, `/npm`, `/pypi`, `/debian` and `/debian-security`.
     pub(crate) url: String,
 }
 
