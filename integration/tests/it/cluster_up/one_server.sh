@@ -59,6 +59,12 @@ damage_is_found_and_repaired() {
     grep 'passphrase is wrong' out
 }
 
+# The schedule does not wait for its next day.
+new_application_is_backed_up() {
+    mkdir late && echo late >late/index.html && pm deploy late
+    until pm cluster backup --check lines | grep -q late; do sleep 0.2; done
+}
+
 one_file_can_be_had() {
     pm cluster backup --check lines --save whole.tar
     tar tf whole.tar | grep packages/

@@ -118,9 +118,11 @@ impl State {
             .collect()
     }
 
-    /// The copies of the cluster's state: the live one, and the newest backup.
+    /// The copies of the cluster's state: the live one, and the newest backup that has passed its check.
     pub(crate) fn copies_of_cluster(&self) -> Vec<DataCopy> {
-        let backup = self.cluster_backups.kept.last().map(|backup| DataCopy {
+        let mut backups = self.cluster_backups.kept.iter();
+        let intact = backups.rfind(|backup| backup.missing == 0 && backup.fault.is_none());
+        let backup = intact.map(|backup| DataCopy {
             at: Some(backup.at),
             ..copy(CopyKind::Backup, "in the bucket".to_owned(), Vec::new())
         });

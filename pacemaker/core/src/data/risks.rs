@@ -19,6 +19,8 @@ const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` ke
 const BACK_UP_CLUSTER: &str = "`pm cluster backup --every 1d` backs it up";
 /// The age at which a backup of the cluster no longer protects it, unless its schedule is slower.
 const CLUSTER_BACKUP_AGE_MAX: Span = Span::seconds(2 * 24 * 3_600);
+/// The time in which a scheduled backup of the cluster must include a new application.
+const NEW_APPLICATION_GRACE: Span = Span::seconds(3_600);
 
 /// The consequence of losing the machine that has a service's data.
 pub(crate) struct DataRisk {
@@ -167,6 +169,25 @@ impl State {
         problems
     }
 
+    /// The time of the first application or service that only one machine and no backup from before `at` knows of.
+    pub(crate) fn first_addition_after(&self, at: Timestamp) -> Option<Timestamp> {
+        self.only_node_of_state()?;
+        let lasting = self
+            .applications
+            .values()
+            .filter(|application| application.expires.is_none());
+        let additions = lasting.filter_map(|application| {
+            let services = &application.current_version()?.spec.services;
+            let with_all = application.versions.values().filter(|version| {
+                let has =
+                    |name: &ServiceName| version.spec.services.iter().any(|own| own.name == *name);
+                services.iter().all(|service| has(&service.name))
+            });
+            with_all.map(|version| version.created).min()
+        });
+        additions.filter(|added| *added > at).min()
+    }
+
     fn problem_of_state(&self, now: Timestamp) -> Option<String> {
         let node = self.only_node_of_state()?;
         let Some(at) = self.cluster_backup_time() else {
@@ -174,12 +195,17 @@ impl State {
         };
         let every = self.cluster_backups.every.unwrap_or(Span(0));
         let age_max = CLUSTER_BACKUP_AGE_MAX.max(Span(every.0.saturating_mul(2)));
-        (now.since(at) > age_max).then(|| {
-            format!(
-                "The changes to the cluster since {at} are only on node {node}. {}.",
-                self.cluster_backup_advice()
-            )
-        })
+        // A schedule makes a backup at once, which takes a while.
+        let is_overdue =
+            |added: Timestamp| every == Span(0) || now.since(added) > NEW_APPLICATION_GRACE;
+        (now.since(at) > age_max || self.first_addition_after(at).is_some_and(is_overdue)).then(
+            || {
+                format!(
+                    "The changes to the cluster since {at} are only on node {node}. {}.",
+                    self.cluster_backup_advice()
+                )
+            },
+        )
     }
 
     /// The services whose backups are all on the machine that has their data. One without backups is new, or its users

@@ -31,7 +31,7 @@ async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
     for_all(&all, Counter::write).await?;
 
     let steps = "risk_is_reported_until_accepted one_step_protects_everything only_new_packages_are_uploaded \
-                 damage_is_found_and_repaired one_file_can_be_had";
+                 damage_is_found_and_repaired new_application_is_backed_up one_file_can_be_had";
     servers
         .run_steps("one_server.sh", &variables, steps)
         .await?;

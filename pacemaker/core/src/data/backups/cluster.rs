@@ -231,6 +231,7 @@ impl State {
             (Some((at, _)), _) => now >= at.after(INTERVAL_MIN),
             (None, last) => last.is_none_or(|last| {
                 now >= last.at.after(every)
+                    || self.first_addition_after(last.at).is_some()
                     || self
                         .buckets
                         .current

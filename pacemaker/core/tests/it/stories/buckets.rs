@@ -313,4 +313,6 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     }
     assert_eq!(world.state.cluster_backups().kept[0].object, "day-8");
     assert!(world.state.problems_of_backups(world.now)[0].contains("lacks 1"));
+    let copies = world.state.cluster_backups_view().copies;
+    assert_eq!(copies[1].at, Some(world.state.cluster_backups().kept[0].at));
 }
