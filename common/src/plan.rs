@@ -18,6 +18,28 @@ pub struct PlanItem {
     pub line: Option<u32>,
     /// The item in words.
     pub text: String,
+    /// The part of the application that a conclusion decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<PlanTopic>,
+}
+
+/// The subjects of conclusions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanTopic {
+    /// A language or a tool.
+    Language,
+    /// A package or a command of the build, or a release command.
+    Build,
+    /// A process.
+    Start,
+    /// A database.
+    Database,
+    /// A kept path.
+    Files,
+    /// A subject that a later program adds.
+    #[serde(other)]
+    Other,
 }
 
 /// The kinds of items in a plan.
@@ -45,6 +67,7 @@ impl PlanItem {
             file: Some(file.to_owned()),
             line,
             text: text.into(),
+            topic: None,
         }
     }
 
@@ -56,6 +79,7 @@ impl PlanItem {
             file: None,
             line: None,
             text: text.into(),
+            topic: None,
         }
     }
 

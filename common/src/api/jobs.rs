@@ -11,6 +11,7 @@ use super::{
 use crate::id::{ApplicationId, Generation, JobId};
 use crate::job::Job;
 use crate::node::Role;
+use crate::plan::PlanItem;
 use crate::rights::UserRole;
 
 /// List jobs, newest first.
@@ -30,6 +31,15 @@ pub const ABORT: Endpoint<JobId, NoQuery, (), ()> =
     Endpoint::post("/v1/jobs/{job}/abort", "abort the job", "Abort a job")
         .answers(204)
         .role(UserRole::Developer);
+
+/// Set the findings of a job.
+pub const SET_FINDINGS: Endpoint<JobId, NoQuery, Json<Vec<PlanItem>>, ()> = Endpoint::put(
+    "/v1/jobs/{job}/findings",
+    "store the findings",
+    "Set the warnings and the advice that a client has for a job that has ended",
+)
+.answers(204)
+.role(UserRole::Developer);
 
 /// Read the log of a job.
 pub const LOG: Endpoint<JobId, JobLogQuery, (), Text> = Endpoint::get(

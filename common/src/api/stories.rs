@@ -25,6 +25,9 @@ pub struct JobStory {
     /// The first steps of a recipe that is being installed. Only developers get them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_steps: Option<String>,
+    /// The warnings and the advice that `pm` added when the job had ended. Only developers get them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<PlanItem>,
     /// True if items were left out, because the story was too long.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_shortened: bool,

@@ -91,6 +91,7 @@ commands! {
     instances::moving { MoveInstance }
     isolation::change { ChangeIsolation, ContinueIsolation }
     jobs::abort { AbortJob }
+    jobs::story { SetFindings }
     jobs::run { StartRun }
     log_drains { AddLogDrain, RemoveLogDrain }
     nodes::addresses { SetPublicAddresses }

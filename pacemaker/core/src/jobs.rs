@@ -16,7 +16,7 @@ mod failure;
 mod lifecycle;
 pub(crate) mod run;
 mod steps;
-mod story;
+pub(crate) mod story;
 
 pub(crate) use self::build::plan_build;
 pub(crate) use self::failure::job_failure;

@@ -8,16 +8,17 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use common::api::comparison::Part;
-use common::api::jobs::{ABORT, APPEND_LOG, LIST, LOG, VIEW};
+use common::api::jobs::{ABORT, APPEND_LOG, LIST, LOG, SET_FINDINGS, VIEW};
 use common::api::{
-    AppendQuery, JobFilter, JobLogQuery, LOG_END, LOG_OFFSET, WATCH_SECONDS, WatchQuery,
+    AppendQuery, JobFilter, JobLogQuery, LOG_END, LOG_OFFSET, NoQuery, WATCH_SECONDS, WatchQuery,
 };
 use common::id::JobId;
 use common::job::{Job, JobKind};
+use common::plan::PlanItem;
 use common::rights::UserRole;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use pacemaker_core::command::{AbortJob, Command};
+use pacemaker_core::command::{AbortJob, Command, SetFindings};
 use pacemaker_core::records::users::Scope;
 use tokio::time::Instant;
 
@@ -41,6 +42,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&LIST, list),
         raw(&VIEW, get(view)),
         typed(&ABORT, abort),
+        typed(&SET_FINDINGS, set_findings),
         raw(&LOG, get(read_log)),
         raw(&APPEND_LOG, post(append_log)),
     ]
@@ -95,7 +97,7 @@ async fn view(
                 UserRole::Developer,
                 Scope::Application(view.job.application),
             ) {
-                (view.story.plan, view.story.first_steps) = Default::default();
+                (view.story.plan, view.story.findings, view.story.first_steps) = Default::default();
                 let hidden = [
                     Part::Override,
                     Part::Repository,
@@ -115,6 +117,13 @@ async fn view(
 async fn abort(api: Arc<Api>, call: Call<JobId>) -> ApiResult<()> {
     let command = Command::AbortJob(AbortJob { job: call.path });
     api.propose(call.key.once(command)).await?;
+    Ok(())
+}
+
+async fn set_findings(api: Arc<Api>, call: Call<JobId, NoQuery, Vec<PlanItem>>) -> ApiResult<()> {
+    let (job, findings) = (call.path, call.body);
+    api.propose(Command::SetFindings(SetFindings { job, findings }))
+        .await?;
     Ok(())
 }
 

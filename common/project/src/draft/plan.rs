@@ -2,7 +2,7 @@
 
 use common::application::keep::KeptPath;
 use common::manifest::service;
-use common::plan::PlanItem;
+use common::plan::{PlanItem, PlanTopic};
 use common::toolchain::Tool;
 use serde_json::Value;
 
@@ -13,10 +13,30 @@ use crate::pattern::pattern;
 impl Draft {
     /// The conclusions, the warnings and the notices.
     pub(super) fn plan(&self) -> Vec<PlanItem> {
+        let mut plan = self.concluded_items();
+        plan.extend(
+            self.warnings
+                .iter()
+                .map(|text| PlanItem::warning(with_name(text, &self.name))),
+        );
+        plan.extend(
+            self.notices
+                .iter()
+                .map(|text| PlanItem::notice(with_name(text, &self.name))),
+        );
+        plan
+    }
+
+    fn concluded_items(&self) -> Vec<PlanItem> {
         let mut plan = Vec::new();
-        let mut conclude = |place: &str, text: String| plan.push(PlanItem::conclusion(place, text));
+        let mut conclude = |topic, place: &str, text: String| {
+            plan.push(PlanItem {
+                topic: Some(topic),
+                ..PlanItem::conclusion(place, text)
+            });
+        };
         for tool in self.tools.values() {
-            conclude(&tool.reason, tool.summary.clone());
+            conclude(PlanTopic::Language, &tool.reason, tool.summary.clone());
         }
         let has_toolchain = |plugin| {
             Tool::of_runtime(plugin).is_some_and(|tool| self.tools.contains_key(tool.name))
@@ -28,12 +48,14 @@ impl Draft {
         {
             let name = language.plugin.rsplit('.').next().unwrap_or_default();
             conclude(
+                PlanTopic::Language,
                 &language.reason,
                 format!("{name}, version {}", language.version),
             );
         }
         for (name, reason) in &self.apt {
             conclude(
+                PlanTopic::Build,
                 reason,
                 format!("the Debian package `{}`", name.trim_end_matches('?')),
             );
@@ -46,11 +68,11 @@ impl Draft {
                 .iter()
                 .filter(|command| command.summary != Some(""))
             {
-                conclude(&command.reason, command.describe(when));
+                conclude(PlanTopic::Build, &command.reason, command.describe(when));
             }
         }
         for process in &self.processes {
-            conclude(&process.reason, process.describe());
+            conclude(PlanTopic::Start, &process.reason, process.describe());
         }
         for database in &self.databases {
             let title = service::database(database.plugin).map_or("", |known| known.title);
@@ -59,26 +81,17 @@ impl Draft {
                 .map(|major| format!(" {major}"))
                 .unwrap_or_default();
             conclude(
+                PlanTopic::Database,
                 &database.reason,
                 format!("`{}` is a {title}{version}", database.name),
             );
         }
         for (path, reason) in &self.keep {
-            conclude(reason, describe_kept(path, reason));
+            conclude(PlanTopic::Files, reason, describe_kept(path, reason));
         }
         for (place, conclusion) in &self.conclusions {
-            conclude(place, conclusion.clone());
+            conclude(PlanTopic::Other, place, conclusion.clone());
         }
-        plan.extend(
-            self.warnings
-                .iter()
-                .map(|text| PlanItem::warning(with_name(text, &self.name))),
-        );
-        plan.extend(
-            self.notices
-                .iter()
-                .map(|text| PlanItem::notice(with_name(text, &self.name))),
-        );
         plan
     }
 }

@@ -3,8 +3,20 @@
 use common::api::stories::{JobStory, NextStep};
 use common::job::{Job, JobState};
 
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::jobs::JobRecord;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+use common::id::JobId;
+use common::plan::PlanItem;
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
+
+/// The most findings of a job. A visit and the checks of its data rarely have three.
+const FINDINGS_MAX: usize = 8;
 
 impl State {
     /// The stored story, with what is only known now: the application's URL, and the effects of an automatic rollback.
@@ -51,5 +63,40 @@ impl State {
         });
         let why = step(format!("pm why job:{}", job.id), "explains the failure");
         log.into_iter().chain([why]).collect()
+    }
+}
+
+/// Sets the findings of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetFindings {
+    /// The job.
+    pub job: JobId,
+    /// The warnings and the advice.
+    pub findings: Vec<PlanItem>,
+}
+
+impl LogCommand for SetFindings {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::JobFindings)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let missing = || RejectionCode::JobNotFound.with(format!("there is no job {}", self.job));
+        change.state.jobs.get(&self.job).ok_or_else(missing)?;
+        let findings = self
+            .findings
+            .iter()
+            .take(FINDINGS_MAX)
+            .map(|item| PlanItem {
+                kind: item.kind,
+                ..PlanItem::notice(truncate(&item.text, MESSAGE_MAX_BYTES))
+            });
+        let record = change.job(self.job).ok_or_else(missing)?;
+        record.story.get_or_insert_default().findings = findings.collect();
+        Ok(Outcome::Done)
     }
 }

@@ -41,10 +41,10 @@ impl LogCommand for AddService {
             application,
             service,
         } = self;
-        let text = format!(
-            "added the service `{}` (`{}`)",
-            service.name, service.plugin
-        );
+        let plugin = service.plugin.as_str();
+        let title =
+            common::manifest::service::database(plugin).map_or(plugin, |database| database.title);
+        let text = format!("added the service `{}` ({title})", service.name);
         AuditMessage::named(state, workspace, application, text)
     }
 

@@ -241,6 +241,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", jobs::LIST.path, Anywhere(Viewer)),
     ("get", jobs::VIEW.path, User(Viewer)),
     ("post", jobs::ABORT.path, User(Developer)),
+    ("put", jobs::SET_FINDINGS.path, User(Developer)),
     ("get", jobs::LOG.path, User(Viewer)),
     ("get", instances::LOG.path, User(Viewer)),
     ("get", common::api::logs::SEARCH.path, User(Viewer)),
