@@ -45,6 +45,8 @@ pub(crate) struct Connection {
     pub(crate) progress: Progress,
     /// The treatment of comparisons.
     pub(crate) review: review::Review,
+    /// The value of `--confirms`, until the change that it is for has begun.
+    pub(crate) confirms: std::cell::RefCell<Option<String>>,
 }
 
 impl Connection {
@@ -56,7 +58,8 @@ impl Connection {
             Output::new(global.format),
         )?;
         Ok(Self {
-            review: global.review,
+            review: global.review.clone(),
+            confirms: global.review.confirms.clone().into(),
             ..connection
         })
     }
@@ -92,6 +95,7 @@ impl Connection {
             output,
             progress: Progress::new(output),
             review: review::Review::default(),
+            confirms: None.into(),
         })
     }
 
@@ -108,6 +112,7 @@ impl Connection {
             output,
             progress: Progress::new(output),
             review: review::Review::default(),
+            confirms: None.into(),
         })
     }
 
@@ -141,8 +146,9 @@ impl Connection {
             progress,
             review: review::Review {
                 asks: false,
-                ..self.review
+                ..self.review.clone()
             },
+            confirms: self.confirms.clone(),
         }
     }
 

@@ -45,6 +45,7 @@ fn add_to_verbs(parent: Command, names: &str) -> Command {
         }
         verb.arg(flag("dry-run", "Only show what would change"))
             .arg(flag("yes", "Skip the confirmation prompt"))
+            .arg(Arg::new("confirms").long("confirms").hide(true))
     })
 }
 
@@ -57,5 +58,6 @@ pub(super) fn read_flags(matches: &ArgMatches) -> Review {
     Review {
         is_dry_run: flag("dry-run") == Some(true),
         asks: flag("yes") == Some(false),
+        confirms: matches.try_get_one("confirms").ok().flatten().cloned(),
     }
 }

@@ -11,20 +11,24 @@ use common::plan::{PlanItem, PlanItemKind};
 use host::printable;
 use serde::Serialize;
 
+use common::api::comparison::comparison_id;
+
 use super::{Connection, idempotency_key};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
 
 /// The reason why a comparison is shown again.
 pub(crate) const STALE: &str = "the application has changed since that comparison";
 
 /// The flags `--dry-run` and `--yes`.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Review {
     /// True to print the comparison, and end.
     pub(crate) is_dry_run: bool,
     /// True to ask before a risky change: the verb has `--yes`, but it was not given.
     pub(crate) asks: bool,
+    /// For the console, which asks in a browser: the ID of the only comparison with a warning that is accepted.
+    pub(crate) confirms: Option<String>,
 }
 
 impl Connection {
@@ -105,13 +109,33 @@ impl Connection {
 
     /// False for a script that gets JSON, whose stderr is reserved for an error.
     pub(crate) fn shows_comparisons(&self) -> bool {
-        self.review.is_dry_run || !self.output.is_json() || self.asks()
+        self.review.is_dry_run
+            || !self.output.is_json()
+            || self.asks()
+            || self.confirms.borrow().is_some()
     }
 
     /// Shows a comparison, and asks if it has a warning.
     pub(crate) fn ask_for_consent(&self, dry_run: &DryRun, action: &str) -> CommandResult {
         self.show_comparison(dry_run)?;
-        if !self.asks() || !dry_run.comparison.iter().any(Difference::needs_consent) {
+        if !dry_run.comparison.iter().any(Difference::needs_consent) {
+            return Ok(());
+        }
+        let id = comparison_id(&dry_run.comparison);
+        if self
+            .confirms
+            .borrow()
+            .as_ref()
+            .is_some_and(|confirmed| confirmed != id.as_str())
+        {
+            let mut error = CommandError::new(
+                code::NOT_CONFIRMED,
+                action,
+                "it has a warning that was not confirmed",
+            );
+            error.story.comparison.clone_from(&dry_run.comparison);
+            return Err(error);
+        } else if !self.asks() {
             return Ok(());
         }
         self.progress.clear();
