@@ -23,7 +23,6 @@ mod visit;
 use std::path::PathBuf;
 
 use common::api::ApplicationView;
-use common::api::keep::KeepRequest;
 use common::api::settings::SettingChange;
 use common::id::ApplicationName;
 use common::origin::Origin;
@@ -144,6 +143,9 @@ impl Deployment {
         manifest: Manifest,
     ) -> CommandResult<DeployOutput> {
         let plan = Plan::make(connection, self, manifest).await?;
+        if let Some(before) = plan.before.as_ref().filter(|_| plan.is_observed()) {
+            first_data::keep_missed(connection, plan.application(), before).await?;
+        }
         let package = Package::pack(
             connection,
             &self.arguments.directory,
@@ -158,11 +160,7 @@ impl Deployment {
             && !failure.fields.new_databases.is_empty()
             && plan.needs_to_observe().is_some()
         {
-            let request = KeepRequest {
-                paths: failure.fields.new_databases.clone(),
-                remove: false,
-                instead_of: Vec::new(),
-            };
+            let request = first_data::request_for(failure.fields.new_databases.clone());
             first_data::keep_paths(connection, plan.application(), request).await?;
             deployed = self.start_and_follow(connection, &plan, &package).await;
         }
@@ -193,6 +191,9 @@ impl Deployment {
             started: &started,
             before: plan.before.as_ref(),
             is_recognized: plan.manifest.is_recognized(),
+            is_visited: plan.manifest.is_recognized()
+                || plan.has_current_plan()
+                || self.label.is_some(),
             needs: plan.needs_to_observe(),
         };
         started

@@ -160,6 +160,7 @@ fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
         generated,
         required,
         may_create_database,
+        hides_its_files: _,
         has_pages: _,
         guessed_paths: _,
         image_databases,

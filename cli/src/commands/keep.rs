@@ -38,6 +38,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
     let mut view = connection.application(name).await?;
     if !arguments.paths.is_empty() {
         let request = KeepRequest {
+            are_found: false,
             paths: arguments.paths.clone(),
             remove: arguments.remove,
             instead_of: Vec::new(),

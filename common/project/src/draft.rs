@@ -2,7 +2,7 @@
 
 pub(crate) mod database;
 mod member;
-mod plan;
+pub(crate) mod plan;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;

@@ -93,6 +93,8 @@ pub struct Needs {
     pub required: BTreeMap<String, String>,
     /// True if the project mentions SQLite, and has no other database and no kept one.
     pub may_create_database: bool,
+    /// True if it has no database server, and its code cannot be searched, or only suggests a path of SQLite.
+    pub hides_its_files: bool,
     /// True if the project has templates for pages, so that it should have a first one.
     pub has_pages: bool,
     /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
@@ -188,6 +190,8 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     migrations::add(&survey, storage, draft);
     draft.needs.may_create_database =
         storage == databases::Storage::Files && files::has_unknown_sqlite(&survey, draft);
+    draft.needs.hides_its_files =
+        storage == databases::Storage::Files && files::are_hidden(source, draft);
 }
 
 /// Asks for a random value of this length, unless the application has one.

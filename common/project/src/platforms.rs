@@ -36,6 +36,25 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
+/// Adds the variables, databases and disks of such a file. The commands of the Procfile stay.
+pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
+    if !source.has_current_plan() {
+        return;
+    }
+    let (mut processes, release) = (draft.processes.clone(), draft.release.clone());
+    add(source, draft);
+    for process in &mut processes {
+        let mut declared = draft.processes.iter();
+        if let Some(same) = declared.rfind(|declared| declared.name == process.name) {
+            process.env.extend(same.env.clone());
+        }
+    }
+    draft.processes = processes;
+    if !release.is_empty() {
+        draft.release = release;
+    }
+}
+
 /// The parameters of the project's image, if it is built as one.
 fn image_of(draft: &Draft) -> Option<Keys> {
     draft

@@ -142,6 +142,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let mut is_old_platform = false;
     let is_complete = if procfile::add(source, &mut draft) {
         warn_other_platforms(source, &mut draft, procfile::FILE);
+        platforms::add_to_procfile(source, &mut draft);
         keep::add(source, &mut draft);
         false
     } else if let Some(file) = dotcloud::add(source, &mut draft)? {

@@ -29,6 +29,9 @@ pub struct KeepRequest {
     /// Kept paths that the application does not use. The release that keeps `paths` no longer has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub instead_of: Vec<String>,
+    /// True if a node has found databases at the paths, so that files of an image need no usual extension.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub are_found: bool,
 }
 
 /// The result of changing the kept paths.

@@ -208,13 +208,13 @@ impl WatchedRun {
             self.usage.disk = written(sandbox, &self.directory);
             self.usage.unkept = keep::unkept_files(&self.directory);
             self.is_quick = started.elapsed() < QUICK_MEASUREMENT;
-            if self
-                .started
-                .is_some_and(|start| start.elapsed() < DATABASE_WATCH)
-            {
-                self.usage.new_databases = keep::new_databases(&self.directory);
-                self.usage.misplaced = keep::misplaced_paths(&self.directory);
-            }
+        }
+        if self
+            .started
+            .is_some_and(|start| start.elapsed() < DATABASE_WATCH)
+        {
+            self.usage.new_databases = keep::new_databases(&self.directory);
+            self.usage.misplaced = keep::misplaced_paths(&self.directory);
         }
     }
 

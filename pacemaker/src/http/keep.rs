@@ -45,8 +45,10 @@ async fn change(
             let known = added
                 .iter()
                 .find(|one| call.body.remove && one.path() == Path::new(text));
+            let is_found = call.body.are_found && text.starts_with('/');
             known
                 .cloned()
+                .or_else(|| is_found.then(|| KeptPath::found_in_image(text).ok())?)
                 .map_or_else(|| parse_path(text, spec.map(AsRef::as_ref)), Ok)
         };
         let parse_all = |texts: &[String]| {

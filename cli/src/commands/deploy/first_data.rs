@@ -8,7 +8,7 @@ use std::time::Duration;
 use common::api::keep::KeepRequest;
 use common::api::services::SIZES;
 use common::api::{ApplicationView, NoQuery};
-use common::application::keep::SQLITE_EXTENSIONS;
+use common::application::keep::{KeepError, KeptPath, SQLITE_EXTENSIONS};
 use common::id::ApplicationName;
 use common::plan::PlanItem;
 use project::Needs;
@@ -36,7 +36,9 @@ pub(super) async fn keep_created(
         let request = created(&connection.application(name).await?, &needs.guessed_paths);
         if !request.paths.is_empty() {
             return keep_supported(connection, name, request).await;
-        } else if !needs.may_create_database || Instant::now() >= deadline {
+        } else if !(needs.may_create_database || needs.hides_its_files)
+            || Instant::now() >= deadline
+        {
             return Ok(());
         }
         ticker.tick().await;
@@ -116,10 +118,34 @@ fn created(view: &ApplicationView, guessed: &BTreeSet<String>) -> KeepRequest {
             .any(|kept| Path::new(path).starts_with(kept.path()))
     });
     KeepRequest {
-        paths: paths.into_iter().collect(),
-        remove: false,
         instead_of: instead_of.into_iter().collect(),
+        ..request_for(paths.into_iter().collect())
     }
+}
+
+/// The request for databases that a node has found. Older pacemakers get no field that they would refuse.
+pub(super) fn request_for(paths: Vec<String>) -> KeepRequest {
+    let is_unusual =
+        |path: &String| matches!(KeptPath::in_image(path), Err(KeepError::FileInImage(_)));
+    KeepRequest {
+        are_found: paths.iter().any(is_unusual),
+        paths,
+        remove: false,
+        instead_of: Vec::new(),
+    }
+}
+
+/// Keeps the databases of a first release that no `pm` has watched, before the second one replaces its instances.
+pub(super) async fn keep_missed(
+    connection: &Connection,
+    name: &ApplicationName,
+    view: &ApplicationView,
+) -> CommandResult {
+    let request = created(view, &BTreeSet::new());
+    if view.previous.is_some() || request.paths.is_empty() || connection.review.is_dry_run {
+        return Ok(());
+    }
+    keep_paths(connection, name, request).await
 }
 
 /// A warning for each database that has had no connection.

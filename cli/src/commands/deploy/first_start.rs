@@ -90,12 +90,12 @@ fn own_port(failure: &JobFailure) -> Option<u16> {
     port.or_else(|| fields.is_on_loopback.then_some(ANY_PORT))
 }
 
-/// Puts the remedy first if the output of a failed deployment shows one.
+/// Puts the remedy first if the output of a failed deployment shows one. Returns that remedy too.
 pub(super) async fn explain(
     connection: &Connection,
     name: &ApplicationName,
     error: CommandError,
-) -> CommandError {
+) -> (CommandError, Option<String>) {
     let output = format!("{}\n{}", error.reason, error.output);
     let view = if error.code == code::JOB_FAILED {
         connection.application(name).await.ok()
@@ -106,16 +106,20 @@ pub(super) async fn explain(
     if view.as_ref().is_some_and(|view| view.current.is_none())
         && project::lacks_base_image(&output)
     {
-        return error.next("the Dockerfile's base image could not be fetched: deploy again when its registry responds. For a project without a manifest, `pm deploy --translate` needs no image");
+        let advice = "the Dockerfile's base image could not be fetched: deploy again when its registry responds. For a project without a manifest, `pm deploy --translate` needs no image";
+        return (error.next(advice), Some(advice.to_owned()));
     }
     let Some(advice) = view.and_then(|view| diagnose(&view, &output)) else {
-        return error;
+        return (error, None);
     };
     let rest = error
         .next
         .as_ref()
         .map_or_else(String::new, |next| format!(". {next}"));
-    error.next(format!("{advice}; then deploy again{rest}"))
+    (
+        error.next(format!("{advice}; then deploy again{rest}")),
+        Some(advice),
+    )
 }
 
 pub(super) fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {

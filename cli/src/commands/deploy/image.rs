@@ -150,6 +150,7 @@ async fn update(
     for started in &when_idle(connection, &name, send).await?.jobs {
         let deployment = StartedDeployment {
             is_recognized: false,
+            is_visited: true,
             needs: None,
             application: &name,
             started,

@@ -1,8 +1,9 @@
 //! Follows a deployment that has started, and checks its result.
 
-use common::api::{ApplicationView, JobStarted};
+use common::api::jobs::SET_FINDINGS;
+use common::api::{ApplicationView, JobStarted, ProblemCode};
 use common::application::{image, keep};
-use common::id::ApplicationName;
+use common::id::{ApplicationName, JobId};
 use common::plan::PlanItem;
 use common::suggestions::{SERVICES_KEY, SETTINGS_KEY};
 use common::workspace::HOSTNAMES_KEY;
@@ -32,6 +33,8 @@ pub(super) struct StartedDeployment<'a> {
     pub(super) before: Option<&'a ApplicationView>,
     /// True if its manifest was concluded from the project.
     pub(super) is_recognized: bool,
+    /// False for a manifest that a person wrote, who knows its pages, and has `health` to check them.
+    pub(super) is_visited: bool,
     /// The needs of its project, if its first start decides what is kept.
     pub(super) needs: Option<&'a Needs>,
 }
@@ -59,6 +62,8 @@ impl StartedDeployment<'_> {
             connection.progress.item(&PlanItem::notice(&notice.message));
         }
         let (release, job) = (started.version, started.job);
+        // The user has agreed to the deployment, and so to what completes it.
+        connection.confirms.take();
         connection.inform(&format!(
             "deploying release {release} of `{application}` (job {job})"
         ));
@@ -82,7 +87,13 @@ impl StartedDeployment<'_> {
         };
         let view = match followed.map_err(hint_at_old_cluster) {
             Ok(view) => view,
-            Err(error) => return Err(first_start::explain(connection, application, error).await),
+            Err(error) => {
+                let (error, advice) = first_start::explain(connection, application, error).await;
+                if let Some((job, advice)) = error.job.zip(advice) {
+                    record(connection, job, vec![PlanItem::notice(advice)]).await;
+                }
+                return Err(error);
+            }
         };
         if view.job.is_safe_update() {
             let typed = with_workspace(application.as_str(), &connection.workspace);
@@ -96,6 +107,12 @@ impl StartedDeployment<'_> {
         let mut warnings = Vec::new();
         if !arguments.no_promote {
             warnings = self.examine(connection, &view.urls).await;
+            record(
+                connection,
+                view.job.id,
+                warnings.iter().map(PlanItem::warning).collect(),
+            )
+            .await;
             requests::report_requests(connection, &view.job, before).await;
         }
         Ok(DeployOutput {
@@ -108,13 +125,13 @@ impl StartedDeployment<'_> {
         })
     }
 
-    /// Visits a project that was deployed by its plan, and keeps its first databases. Prints and returns the warnings.
+    /// Visits the application, and keeps its first databases. Prints and returns the warnings.
     async fn examine(self, connection: &Connection, urls: &[String]) -> Vec<String> {
-        if !self.is_recognized {
+        if !self.is_visited {
             return Vec::new();
         }
         let mut warnings = visit::check(connection, self.application, urls, self.needs).await;
-        if self.before.is_none_or(|before| before.current.is_none()) {
+        if self.is_recognized && self.before.is_none_or(|before| before.current.is_none()) {
             warnings.extend(visit::check_debug_mode(urls).await);
             warnings.dedup();
         }
@@ -136,5 +153,23 @@ impl StartedDeployment<'_> {
         }
         warnings.iter().for_each(|warning| connection.warn(warning));
         warnings
+    }
+}
+
+/// Stores findings with a job, for its page in the console.
+pub(super) async fn record(connection: &Connection, job: JobId, findings: Vec<PlanItem>) {
+    if findings.is_empty() {
+        return;
+    }
+    let stored = connection
+        .client
+        .change(&SET_FINDINGS, job, &findings, None)
+        .await;
+    // They are printed too. A cluster that is not upgraded has no place for them.
+    if let Err(error) = stored.map_err(connection.failed("store the findings with the job"))
+        && error.code != ProblemCode::PathNotFound
+        && error.code != ProblemCode::ReleaseNotInForce
+    {
+        connection.inform(&format!("notice: {error}"));
     }
 }

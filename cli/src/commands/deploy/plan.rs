@@ -98,16 +98,24 @@ impl Plan {
         &self.manifest.checked.spec.application
     }
 
-    /// The needs of the project, if its first start decides what is kept.
-    pub(super) fn needs_to_observe(&self) -> Option<&Needs> {
+    /// True if its manifest was concluded with today's rules, now or by `pm init`.
+    pub(super) fn has_current_plan(&self) -> bool {
         let mut types = self.manifest.checked.spec.instance_types.iter();
-        let is_current =
-            types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN));
+        types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN))
+    }
+
+    /// True if the first start of the project decides what is kept.
+    pub(super) fn is_observed(&self) -> bool {
+        self.has_current_plan() && self.manifest.is_recognized()
+    }
+
+    /// The needs of the project, if this deployment is that start.
+    pub(super) fn needs_to_observe(&self) -> Option<&Needs> {
         let is_first = self
             .before
             .as_ref()
             .is_none_or(|before| before.current.is_none());
-        (is_current && is_first && self.manifest.is_recognized()).then_some(&self.manifest.needs)
+        (is_first && self.is_observed()).then_some(&self.manifest.needs)
     }
 
     /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.

@@ -19,6 +19,8 @@ use crate::terminal::suggestion::typed_application;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for the first page of a new application, which may load most of its code then.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most addresses that are visited: one for each application of a workspace.
+const ADDRESSES_MAX: usize = 8;
 /// The most redirects from the first page, which often leads to a login.
 const REDIRECTS_MAX: usize = 5;
 /// The part of a page that is read. Debug pages name the error at the top.
@@ -43,6 +45,8 @@ enum Landing {
     },
     /// An address that is not the application's.
     Elsewhere(Url),
+    /// A router has taken the request, and no response has come.
+    Silence,
 }
 
 /// The warnings about what a visitor does not get. There are none if this machine cannot reach the application.
@@ -55,9 +59,25 @@ pub(super) async fn check(
     let Some(visitor) = Visitor::new(urls, needs.map_or(TIMEOUT, |_| FIRST_TIMEOUT)) else {
         return Vec::new();
     };
-    let Some(first) = visitor.own.first() else {
-        return Vec::new();
-    };
+    let pages = visitor.own.iter().take(ADDRESSES_MAX).enumerate();
+    // Only the first type has the project's pages.
+    let pages = pages.map(|(index, url)| {
+        check_page(
+            connection,
+            name,
+            (&visitor, url),
+            needs.filter(|_| index == 0),
+        )
+    });
+    join_all(pages).await.concat()
+}
+
+async fn check_page(
+    connection: &Connection,
+    name: &ApplicationName,
+    (visitor, first): (&Visitor, &Url),
+    needs: Option<&Needs>,
+) -> Vec<String> {
     let (url, status, text) = match visitor.open(first.clone()).await {
         Some(Landing::Page { url, status, text }) => (url, status, text),
         Some(Landing::Elsewhere(target)) => {
@@ -69,7 +89,13 @@ pub(super) async fn check(
                 )
             }));
         }
-        None => return Vec::new(),
+        Some(Landing::Silence) if needs.is_some() => {
+            return vec![format!(
+                "{first} has not responded in {} seconds",
+                FIRST_TIMEOUT.as_secs()
+            )];
+        }
+        Some(Landing::Silence) | None => return Vec::new(),
     };
     let mut warnings = Vec::new();
     if status.is_success() {
@@ -154,8 +180,13 @@ impl Visitor {
                 .get(url.clone())
                 .header(ACCEPT, "text/html, */*")
                 .send()
-                .await
-                .ok()?;
+                .await;
+            let response = match response {
+                Err(error) if error.is_timeout() && !error.is_connect() => {
+                    return Some(Landing::Silence);
+                }
+                response => response.ok()?,
+            };
             let (status, location) = (response.status(), response.headers().get(LOCATION));
             let Some(location) =
                 location.and_then(|location| status.is_redirection().then_some(location))

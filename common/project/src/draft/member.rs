@@ -95,6 +95,7 @@ impl Draft {
         self.needs
             .required
             .extend(required.map(|(name, place)| (name, below(&place))));
+        self.needs.hides_its_files |= member.needs.hides_its_files;
         self.needs.may_create_database |= member.needs.may_create_database;
         for (place, conclusion) in member.conclusions {
             self.explain(&below(&place), conclusion);

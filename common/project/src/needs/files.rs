@@ -7,6 +7,8 @@ use super::databases::Storage;
 use super::variables::{Variable, Variables};
 use crate::code::{File, Match, expression};
 use crate::draft::Draft;
+use common::application::keep::KeptPath;
+
 use crate::keep::is_database;
 use crate::pattern::{capture, pattern};
 
@@ -52,6 +54,24 @@ pub(super) fn has_unknown_sqlite(survey: &Survey<'_>, draft: &Draft) -> bool {
     let is_used = survey.packages.has("better-sqlite3|sqlite3|@libsql/client")
         || survey.code.find(pattern!(r"(?i)sqlite|libsql")).is_some();
     is_used && draft.disks.is_empty() && !draft.keep.iter().any(|(path, _)| path.is_database())
+}
+
+/// True if only the first start can show where a project has its database.
+pub(super) fn are_hidden(source: &crate::Source<'_>, draft: &Draft) -> bool {
+    let is_compiled = [
+        "go.mod",
+        "Cargo.toml",
+        "pom.xml",
+        "build.gradle",
+        "build.gradle.kts",
+        "mix.exs",
+    ]
+    .iter()
+    .any(|file| source.has(file));
+    let is_guess = |(path, place): &(KeptPath, String)| {
+        path.is_database() && crate::draft::plan::is_guess(place)
+    };
+    is_compiled || draft.tools.contains_key("dotnet") || draft.keep.iter().any(is_guess)
 }
 
 /// True if a path is the argument of a function that may put it into any directory, such as `tmpPath("db.sqlite3")`.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::slice;
 use std::time::SystemTime;
 
-use common::application::keep::{KeptPath, SQLITE_EXTENSIONS};
+use common::application::keep::{KeptPath, PATHS_MAX, SQLITE_EXTENSIONS};
 use common::assignment::Subject;
 use common::instance::{Failure, FailureCode};
 use common::workspace::DEFAULT_WORKSPACE;
@@ -25,6 +25,9 @@ use crate::sandbox::open_below;
 
 /// The first bytes of an SQLite database.
 const SQLITE: &[u8; 16] = b"SQLite format 3\0";
+
+/// The most new databases that are reported: half of the paths that can be kept. Rails has four.
+const DATABASES_MAX: usize = PATHS_MAX / 2;
 
 /// The levels of empty directories that an image may have prepared next to its database.
 const EMPTY_DEPTH_MAX: u32 = 3;
@@ -153,7 +156,10 @@ fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
             && is_new(directory, path)
             && (is_named && metadata.len() == 0 || has_header(directory, path))
     });
-    databases.map(|(path, _)| path).take(REPORTED_MAX).collect()
+    databases
+        .map(|(path, _)| path)
+        .take(DATABASES_MAX)
+        .collect()
 }
 
 fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
@@ -176,7 +182,8 @@ fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
         }
         let parent = file.parent()?;
         if has_files(directory, parent, EMPTY_DEPTH_MAX) {
-            kept_path(directory, file).filter(KeptPath::is_database)
+            let path = KeptPath::found_in_image(&format!("/{}", file.display()));
+            path.ok().filter(|path| !path.is_directory())
         } else {
             let created = parent
                 .ancestors()

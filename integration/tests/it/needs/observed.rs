@@ -78,6 +78,68 @@ async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()
     Ok(())
 }
 
+#[tokio::test]
+async fn sqlite_of_a_detached_deployment_is_kept_by_the_next() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = DevProcess::start().await?;
+    let files = [
+        ("Procfile", "web: python3 notes.py"),
+        ("notes.py", NOTES),
+        (".python-version", "3"),
+    ];
+    pm_line(
+        &dev,
+        &format!("deploy --detach {}", write(&dev, "shop", &files)?),
+    )
+    .await?;
+    integration::eventually("its node has found the database", async || {
+        dev.application("shop").await.ok()?.current?;
+        dev.instances("shop")
+            .await
+            .ok()?
+            .pop()?
+            .usage?
+            .new_databases
+            .pop()
+    })
+    .await?;
+    dev.get(&DevProcess::host("shop"), "/add").await?;
+
+    deploy(&dev, "shop", &files).await?.success()?;
+
+    assert_eq!(body(&dev, "shop").await?, "1");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn sqlite_next_to_the_code_of_an_image_is_kept_with_any_extension() -> Result<()> {
+    let (dev, _registry) = crate::images::cluster().await?;
+    let dockerfile = r"FROM library/busybox:1
+WORKDIR /site
+RUN touch index.html
+EXPOSE 80
+CMD test -s notes.data || printf 'SQLite format 3\0' > notes.data; printf . >> notes.data; exec httpd -f
+";
+    let output = deploy(&dev, "shop", &[("Dockerfile", dockerfile)])
+        .await?
+        .success()?
+        .stderr;
+
+    pm_line(&dev, "restart shop").await?;
+
+    assert_has(&output, &["keeping `/site/notes.data`"]);
+    let size = pm_line(&dev, "run shop -- wc -c /site/notes.data")
+        .await?
+        .stdout;
+    assert!(
+        size.starts_with("19 "),
+        "three starts have added a byte: {size}"
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
 /// D5
 #[tokio::test]
 async fn guessed_database_gives_way_to_the_one_that_is_used() -> Result<()> {
@@ -131,6 +193,35 @@ async fn new_database_without_a_connection_is_reported() -> Result<()> {
             "{output}"
         );
     }
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn unused_mysql_is_reported_on_the_job_too() -> Result<()> {
+    require(&[need::MARIADB]);
+    let dev = DevProcess::start().await?;
+    pm_line(&dev, "service create shop db --plugin mysql").await?;
+    let files = [
+        ("Procfile", "web: python3 -m http.server $PORT"),
+        ("index.html", ""),
+    ];
+
+    let deployed = pm_line(
+        &dev,
+        &format!("deploy --format json {}", write(&dev, "shop", &files)?),
+    )
+    .await?;
+
+    let deployed: serde_json::Value = deployed.json()?;
+    let job = dev
+        .client()?
+        .job(serde_json::from_value(deployed["job"].clone())?)
+        .await?;
+    assert_has(
+        &format!("{:?}", job.story.findings),
+        &["`db` has had no connection"],
+    );
     dev.mark_passed();
     Ok(())
 }

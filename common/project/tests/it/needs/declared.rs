@@ -171,6 +171,25 @@ fn render_gives_commands_variables_databases_and_the_disk() {
 }
 
 #[test]
+fn procfile_gives_the_commands_and_fly_the_disk() {
+    let fly = "[env]\nSTORE = '/data/files'\n[processes]\napp = 'node other.js'\n[mounts]\ndestination = '/data'";
+    check(
+        &[
+            ("package.json", "{}"),
+            ("Procfile", "web: node main.js"),
+            ("fly.toml", fly),
+        ],
+        &[
+            "`web` runs `node main.js`",
+            "stores data in `disk`",
+            "STORE: \"/app/disk/files\"",
+            "!other.js",
+            "!is not read",
+        ],
+    );
+}
+
+#[test]
 fn railway_gives_commands_and_names_what_is_left_out() {
     let railway = r#"{"build": {"builder": "RAILPACK", "buildCommand": "npm ci && npm run bundle"},
         "deploy": {"startCommand": "node out.js", "preDeployCommand": ["node up.js"], "numReplicas": 2, "cronSchedule": null}}"#;

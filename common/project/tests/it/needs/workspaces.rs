@@ -68,6 +68,47 @@ fn applications_become_types_and_libraries_do_not() {
     );
 }
 
+/// D2
+#[test]
+fn workspaces_of_pnpm_and_yarn_are_one_build_too() {
+    let api = r#"{"name": "api", "scripts": {"start": "node dist"}, "dependencies": {"store": "workspace:*"}}"#;
+    let members = [
+        ("apps/api/package.json", api),
+        (
+            "packages/store/package.json",
+            r#"{"name": "store", "main": "index.js", "scripts": {"build": "tsc"}}"#,
+        ),
+    ];
+    let pnpm = [
+        ("package.json", "{}"),
+        (
+            "pnpm-workspace.yaml",
+            "packages:\n  - 'apps/*'\n  - packages/*\n",
+        ),
+        ("pnpm-lock.yaml", "lockfileVersion: '9.0'"),
+    ];
+    let yarn = [
+        (
+            "package.json",
+            r#"{"workspaces": {"packages": ["apps/*", "packages/*"]}}"#,
+        ),
+        ("yarn.lock", ""),
+    ];
+
+    for (top, program) in [(&pnpm[..], "pnpm"), (&yarn, "yarn")] {
+        let install = format!("{program} install");
+        check(
+            &[top, &members].concat(),
+            &[
+                &install,
+                "directory: \"apps/api\"",
+                "packages/store/package.json: `",
+                "!name: store",
+            ],
+        );
+    }
+}
+
 #[test]
 fn members_are_built_after_those_that_they_use() {
     let plan = plan_for(WORKSPACE, &project::Existing::default());
