@@ -3,6 +3,7 @@
 mod endpoints;
 mod second_day;
 mod second_factor;
+mod warnings;
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -88,9 +89,16 @@ async fn first_day_needs_only_a_browser() -> Result<()> {
     let dev = DevProcess::start().await?;
     let archive = dev.directory().join("shop.tar.gz");
     let mut tar = Command::new("tar");
-    tar.current_dir(scripts_dir()).arg("czf").arg(&archive);
+    std::fs::write(
+        dev.directory().join("Procfile"),
+        "web: python3 app.py $PORT",
+    )?;
+    std::fs::write(dev.directory().join("requirements.txt"), "")?;
+    tar.current_dir(dev.directory()).arg("czf").arg(&archive);
     ensure!(
-        tar.args(["app.py", "manifest.yml"])
+        tar.args(["Procfile", "requirements.txt", "-C"])
+            .arg(scripts_dir())
+            .arg("app.py")
             .status()
             .await?
             .success()
@@ -112,6 +120,11 @@ fn browser() -> Result<reqwest::Client> {
 
 /// What a form answers that the administrator sends: whether it was done, and the text.
 pub(crate) async fn send(dev: &DevProcess, path: &str) -> Result<(StatusCode, String)> {
+    send_body(dev, path, Vec::new()).await
+}
+
+/// The same with the form's fields, and perhaps a file.
+async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(StatusCode, String)> {
     let opened = dev.client()?.change(&OPEN_CONSOLE, (), &(), None).await?;
     let (browser, api) = (browser()?, dev.api()?);
     let url = format!("{api}{}", opened.path.reveal());
@@ -123,7 +136,11 @@ pub(crate) async fn send(dev: &DevProcess, path: &str) -> Result<(StatusCode, St
     // As browsers do.
     let form = form.header("accept-encoding", "gzip");
     let form = form.header("sec-fetch-site", "same-origin");
-    let answer = form.header("cookie", session).send().await?;
+    let form = form.header("content-type", "application/x-www-form-urlencoded");
+    let answer = form.header("cookie", session).body(body).send().await?;
+    if !answer.headers().contains_key("content-encoding") {
+        return Ok((answer.status(), answer.text().await?));
+    }
     let (status, packed) = (answer.status(), answer.bytes().await?);
     let mut text = String::new();
     GzDecoder::new(&packed[..]).read_to_string(&mut text)?;

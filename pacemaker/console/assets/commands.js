@@ -20,41 +20,42 @@ function commandBody(form, button) {
   return new Blob([`${fields}\n`, file]);
 }
 
-// Sends such a form, and shows the output below it.
+// Sends such a form. Its outcome is another page, or a part for its end, which the server has rendered.
 async function runCommand(form, button) {
   const body = commandBody(form, button);
-  const element = (name, properties) => Object.assign(document.createElement(name), properties);
-  const log = element("pre", { className: "log", tabIndex: 0, role: "log", ariaLabel: "Output" });
-  const status = element("p", { className: "state busy", role: "status", textContent: "Working…" });
-  const result = element("div", { className: "result" });
-  result.append(log, status);
-  document.querySelector(".result")?.remove();
-  form.after(result);
-  result.scrollIntoView({ block: "nearest" });
-  let end = { failure: "The connection was lost. A deployment or restore that has begun continues." };
+  const outcome = form.querySelector(".outcome");
+  const hasFile = form.querySelector("[type=file]") !== null;
+  const status = element("p", { className: "state busy", role: "status", textContent: hasFile ? "Uploading and reading the file…" : "Working…" });
+  for (const old of outcome.querySelectorAll(".trouble, .state")) old.remove();
+  outcome.append(status);
+  let failure = "The connection was lost. A deployment or restore that has begun continues.";
   try {
     const answer = await fetch(form.getAttribute("action"), { method: "POST", body });
     if (answer.headers.get("content-type") === "text/event-stream") {
-      for await (const message of messagesOf(answer)) {
-        if ("failure" in message) end = message;
-        else log.append(message.text);
-        log.scrollTop = log.scrollHeight;
+      for await (const { go, show } of messagesOf(answer)) {
+        if (go) return location.assign(go);
+        outcome.innerHTML = show;
+        failure = null;
       }
     } else {
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-      end = { failure: [...page.querySelectorAll("main h1, .detail")].map((one) => one.textContent).join(" ") };
+      failure = [...page.querySelectorAll("main h1, .detail")].map((one) => one.textContent).join(" ");
     }
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
   }
-  log.hidden = log.textContent === "";
-  const hasFailed = end.failure !== null;
-  status.className = hasFailed ? "trouble" : "state good";
-  status.textContent = hasFailed ? end.failure || "This has failed. Correct the form, and try again." : "Done";
-  if (end.link) result.append(element("a", { className: "button", href: end.link[0], textContent: end.link[1] }));
-  form.querySelector("[data-after-plan]")?.toggleAttribute("hidden", hasFailed || button?.name !== "plan");
+  status.remove();
+  if (failure !== null) outcome.prepend(element("p", { className: "trouble", role: "alert", textContent: failure }));
   release(form);
+  outcome.tabIndex = -1;
+  outcome.focus({ preventScroll: true });
+  outcome.firstElementChild?.scrollIntoView({ block: "nearest" });
 }
 
-// A plan holds only for the input that it was made from.
-document.addEventListener("input", ({ target }) => target.form?.querySelector("[data-after-plan]")?.setAttribute("hidden", ""));
+// Suggests the name of a new application from its file, its repository or its image, until the user types one.
+document.addEventListener("input", ({ target }) => {
+  const name = target.form?.querySelector("[type=text][name=application]");
+  if (!name || !target.matches("[name=file], [name=url], [name=image]") || name.value !== (name.dataset.suggested ?? "")) return;
+  const last = (target.files?.[0]?.name ?? target.value).replace(/\/+$/, "").split("/").pop();
+  name.value = name.dataset.suggested = last.toLowerCase().replace(/[.:@].*/, "").replace(/[^a-z0-9]+/g, "-").replace(/^-|-$/g, "");
+});

@@ -19,6 +19,45 @@ function tellTimes(within) {
     }
     time.title = at.toLocaleString();
   }
+  for (const counter of within.querySelectorAll("[data-since]")) {
+    const seconds = Math.max(0, Math.floor((Date.now() - counter.dataset.since) / 1000));
+    counter.textContent = seconds < 60 ? `${seconds}s` : `${Math.floor(seconds / 60)}m ${seconds % 60}s`;
+  }
+}
+
+const element = (name, properties) => Object.assign(document.createElement(name), properties);
+
+function addCopyButtons(within) {
+  for (const text of within.querySelectorAll("[data-copy]:not(:has(+ .copy))")) {
+    text.after(element("button", { type: "button", className: "quiet copy", textContent: "Copy" }));
+  }
+}
+
+// Replaces a button with the secret that it names.
+async function reveal(button) {
+  const answer = await fetch(button.dataset.reveal, { method: "POST" }).catch(() => null);
+  if (!answer?.ok) {
+    button.textContent = "Could not read it. Try again";
+    return;
+  }
+  const value = element("code", { textContent: await answer.text() });
+  value.dataset.copy = "";
+  button.replaceWith(value);
+  addCopyButtons(value.parentElement);
+  value.nextElementSibling.focus();
+}
+
+// Shows a dialog, and applies the updates that have waited for it when it closes.
+function showDialog(...content) {
+  const dialog = element("dialog");
+  dialog.append(...content);
+  document.querySelector("main").append(dialog);
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    setTimeout(catchUp);
+  });
+  dialog.showModal();
+  return dialog;
 }
 
 // Shows only the rows that contain the typed text.
@@ -72,6 +111,7 @@ function isInUse(part) {
   return isPressed
     || document.querySelector("dialog[open]") !== null
     || (part.contains(active) && active.matches("input, select, textarea"))
+    || part.querySelector(".menu[open]") !== null
     || [...part.querySelectorAll("input, select, textarea")].some(isChanged);
 }
 function catchUp() {
@@ -96,6 +136,7 @@ function replace(markup) {
   next.querySelectorAll("details").forEach((one, index) => { one.open = opened[index] ?? one.open; });
   const focus = old.contains(active) ? [...old.querySelectorAll("a, button, summary")].indexOf(active) : -1;
   tellTimes(next);
+  addCopyButtons(next);
   hideDismissed(next);
   moveOn(next);
   old.replaceWith(next);
@@ -202,36 +243,26 @@ function follow(log) {
 
 // Asks for confirmation, and shows the option that was selected in the form.
 function confirm(form, question) {
-  const dialog = document.createElement("dialog");
-  const text = document.createElement("p");
   const chosen = form.querySelector("select")?.selectedOptions[0]?.textContent;
-  text.textContent = chosen ? `${question.value} (${chosen})` : question.value;
-  const actions = document.createElement("form");
-  actions.method = "dialog";
-  actions.className = "actions";
-  const no = Object.assign(document.createElement("button"), { textContent: "Cancel", value: "no" });
   const button = form.querySelector("button");
-  const label = button.dataset.confirm ?? button.ariaLabel ?? button.textContent;
-  const className = button.matches(".danger") ? "main danger" : "main";
-  const yes = Object.assign(document.createElement("button"), { textContent: label, value: "yes", className });
-  actions.append(no, yes);
-  dialog.append(text, actions);
-  document.body.append(dialog);
+  const actions = element("form", { method: "dialog", className: "actions" });
+  actions.append(
+    element("button", { textContent: "Back", value: "no" }),
+    element("button", { textContent: button.ariaLabel ?? button.textContent, value: "yes", className: button.matches(".danger") ? "main danger" : "main" }),
+  );
+  const dialog = showDialog(element("p", { textContent: chosen ? `${question.value} (${chosen})` : question.value }), actions);
   dialog.addEventListener("close", () => {
-    dialog.remove();
-    setTimeout(catchUp);
     if (dialog.returnValue !== "yes") return;
     // A disabled field is not sent, so the server does not ask again.
     question.disabled = true;
     form.requestSubmit();
   });
-  dialog.showModal();
 }
 
 // Sends a form without leaving the page, so that an error does not lose the input.
 async function send(form, button) {
   const action = button?.getAttribute("formaction") ?? form.action;
-  const fields = new URLSearchParams(new FormData(form));
+  const fields = new URLSearchParams(new FormData(form, button));
   const page = new DOMParser();
   let refusal = "Could not reach the cluster. Try again in a moment.";
   let below = null;
@@ -240,7 +271,7 @@ async function send(form, button) {
     const answer = await fetch(action, { method: "POST", body: fields });
     if (answer.redirected) {
       // A page that updates itself does not need to be loaded again.
-      const stays = answer.url === location.href && document.querySelector("main[data-live]") !== null;
+      const stays = answer.url === location.href && !form.closest("dialog") && document.querySelector("main[data-live]") !== null;
       if (!stays) {
         location.assign(answer.url);
         return;
@@ -257,10 +288,17 @@ async function send(form, button) {
       return;
     }
     const main = page.parseFromString(await answer.text(), "text/html").querySelector("main");
-    if (answer.ok) {
+    const review = main.querySelector("[data-review]");
+    if (review) {
+      form.closest("dialog")?.close();
+      release(form);
+      showDialog(...review.children).ariaLabel = "Review";
+      return;
+    } else if (answer.ok) {
       // This page cannot be loaded again.
       document.querySelector("main").replaceWith(main);
       tellTimes(main);
+      addCopyButtons(main);
       centerTabs(main);
       scrollTo(0, 0);
       return;
@@ -280,7 +318,7 @@ async function send(form, button) {
   }
   const why = Object.assign(document.createElement("p"), { className: "trouble refusal", textContent: refusal });
   why.setAttribute("role", "alert");
-  form.before(why);
+  (form.closest(".head, .entries, .rows") ?? form).before(why);
 }
 
 // Shows a schedule in words while it is typed.
@@ -301,6 +339,7 @@ function release(within) {
 document.addEventListener("submit", (event) => {
   const form = event.target;
   if (form.method === "dialog") return;
+  form.closest(".menu")?.removeAttribute("open");
   const question = form.querySelector("[name=ask]:enabled");
   if (question) {
     event.preventDefault();
@@ -331,18 +370,32 @@ document.addEventListener("click", async (event) => {
     localStorage.setItem(`dismissed ${location.pathname}`, job);
     hideDismissed(document);
   }
-  const text = event.target.closest("[data-copy]");
-  if (!text) return;
-  await navigator.clipboard.writeText(text.textContent);
-  text.classList.add("copied");
-  setTimeout(() => text.classList.remove("copied"), 1500);
+  const { target } = event;
+  for (const menu of document.querySelectorAll(".menu[open]")) menu.open = menu.contains(target);
+  if (target.matches("dialog [data-close]")) {
+    event.preventDefault();
+    target.closest("dialog").close();
+  } else if (target.matches("[data-reveal]")) {
+    await reveal(target);
+  } else if (target.matches(".copy")) {
+    await navigator.clipboard.writeText(target.previousElementSibling.textContent);
+    target.textContent = "Copied";
+    setTimeout(() => { target.textContent = "Copy"; }, 1500);
+  }
+});
+document.addEventListener("keydown", ({ key, target }) => {
+  const menu = key === "Escape" && target.closest(".menu[open]");
+  if (!menu) return;
+  menu.open = false;
+  menu.firstElementChild.focus();
 });
 
+addCopyButtons(document);
 moveOn(document);
 centerTabs(document);
 hideDismissed(document);
 tellTimes(document);
-setInterval(() => tellTimes(document), 10000);
+setInterval(() => tellTimes(document), document.querySelector(".steps") ? 1000 : 10000);
 const invitation = document.querySelector("[data-from-fragment]");
 if (invitation && location.hash.length > 1) {
   // Browsers do not send the fragment; this removes it from the history too.

@@ -12,7 +12,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
-use common::api::comparison::{Difference, DryRun, dry_run_path};
+use common::api::comparison::{Difference, DryRun, comparison_id, dry_run_path};
 use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
     Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, STALE, Text, Watch,
@@ -27,8 +27,8 @@ use http::header::{
 use http::request::Parts;
 use http::{Extensions, StatusCode};
 use pacemaker_client::{LogEntries, log_entries};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 
@@ -57,25 +57,49 @@ pub(crate) struct Visitor {
     is_watching: bool,
     /// True once an answer was not confirmed by a leader.
     has_seen_stale: Arc<AtomicBool>,
+    pub(crate) consent: Consent,
+}
+
+/// The fields of a form that decide whether its change is made, or first shown.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Consent {
+    /// The ID of the comparison that the visitor has confirmed.
+    pub(crate) confirms: String,
+    /// Set if the comparison is shown even without a warning.
+    review: Option<String>,
 }
 
 // Leaves out the token.
 common::debug_fields!(Visitor);
 
-/// An error of the API, or of the console itself.
+/// An error of the API or of the console itself, and the comparison of a change that waits for a confirmation.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal(pub(crate) Problem);
+pub(crate) struct Refusal(pub(crate) Problem, pub(crate) Option<Box<[Difference]>>);
 
 impl Refusal {
     /// An error of the console itself.
     pub(crate) fn new(status: StatusCode, title: &str, detail: impl Into<String>) -> Self {
-        Self(Problem {
-            status: status.as_u16(),
-            code: "console".to_owned(),
-            title: title.to_owned(),
-            detail: detail.into(),
-            faults: Vec::new(),
-        })
+        Self(
+            Problem {
+                status: status.as_u16(),
+                code: "console".to_owned(),
+                title: title.to_owned(),
+                detail: detail.into(),
+                faults: Vec::new(),
+            },
+            None,
+        )
+    }
+
+    /// The refusal of a change until the visitor has seen its effects.
+    pub(crate) fn unconfirmed(comparison: Vec<Difference>) -> Self {
+        let Self(problem, _) = Self::new(
+            StatusCode::CONFLICT,
+            "Nothing was changed.",
+            "This needs a confirmation.",
+        );
+        Self(problem, Some(comparison.into()))
     }
 
     /// The error for an address that does not exist.
@@ -172,6 +196,7 @@ impl FromRequestParts<Arc<Console>> for Visitor {
             token,
             is_watching: false,
             has_seen_stale: Arc::default(),
+            consent: Consent::default(),
         })
     }
 }
@@ -252,7 +277,8 @@ impl Visitor {
         timeout(OPTIONAL_TIMEOUT, request).await.ok()?.ok()
     }
 
-    /// Sends a change.
+    /// Sends a change. All forms come through here, so none can skip the cluster's comparison: a change with a warning
+    /// is only made if the visitor has confirmed exactly these effects.
     pub(crate) async fn change<P, B, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
@@ -264,6 +290,16 @@ impl Visitor {
         B: Form<Value: Serialize>,
         A: ReadableResponse,
     {
+        if endpoint.is_compared {
+            let comparison = self
+                .compare(self.json_request(endpoint, &names, body)?)
+                .await?;
+            let is_reviewed =
+                self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
+            if is_reviewed && comparison_id(&comparison).as_str() != self.consent.confirms {
+                return Err(Refusal::unconfirmed(comparison));
+            }
+        }
         let (_, body) = self
             .fetch(self.json_request(endpoint, &names, body)?)
             .await?;
@@ -271,13 +307,7 @@ impl Visitor {
     }
 
     /// Asks what a change would do.
-    pub(crate) async fn compare<P: Names, B: Serialize, A>(
-        &self,
-        endpoint: &Endpoint<P, NoQuery, Json<B>, A>,
-        names: P,
-        body: &B,
-    ) -> PageResult<Vec<Difference>> {
-        let mut request = self.json_request(endpoint, &names, body)?;
+    async fn compare(&self, mut request: Request) -> PageResult<Vec<Difference>> {
         let uri = dry_run_path(request.uri().path()).parse::<http::Uri>();
         *request.uri_mut() = uri.map_err(|error| internal_error(&error))?;
         let (_, body) = self.fetch(request).await?;
@@ -433,7 +463,10 @@ impl Visitor {
 
 /// The error in an answer without a success status.
 fn refusal(body: &[u8]) -> Refusal {
-    serde_json::from_slice(body).map_or_else(|error| internal_error(&error), Refusal)
+    serde_json::from_slice(body).map_or_else(
+        |error| internal_error(&error),
+        |problem| Refusal(problem, None),
+    )
 }
 
 fn read<A: ReadableResponse>(body: &[u8]) -> PageResult<A::Value> {

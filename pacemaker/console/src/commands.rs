@@ -1,10 +1,10 @@
 //! Runs commands for a visitor: `pm` in a sandbox, or a program in an application.
 //!
 //! Work that reads a user's files, such as deploying an archive or importing a dump, has its rules in `pm`. So a form
-//! for it runs `pm` with the visitor's rights, and shows the output while it runs.
+//! for it runs `pm` with the visitor's rights, and reads its result as JSON. The work continues if the visitor leaves.
 //!
 //! ```text
-//! the form's fields, a line break, a file ─► steps ─► POST /v1/commands ─► output ─► events
+//! the form's fields, a line break, a file ─► POST /v1/commands ─► JSON ─► a page to go to, or a part to show
 //! ```
 
 use std::future::ready;
@@ -14,29 +14,33 @@ use axum::body::Body;
 use axum::response::Response;
 use axum::response::sse::Event;
 use bytes::Bytes;
+use common::api::comparison::Difference;
 use common::api::runs::{RUN, RunEnd, RunRequest, SESSION};
 use common::frames::{FrameKind, Frames, frame};
 use common::id::ApplicationId;
-use common::instance::OUTPUT_TAIL_MAX_BYTES;
+use common::manifest::Fault;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::invalid;
-use crate::labels::capitalized;
-use crate::page::{live, read_fields};
+use crate::output::tail;
+use crate::page::{advice, live, read_fields, sentence};
 
 /// The most bytes in the fields of a form, which may include a compose file.
 const FIELDS_MAX_BYTES: usize = 2 << 20;
 /// The most output that is read as a whole: a catalog, a folder's list, or a template.
 const COLLECTED_MAX_BYTES: usize = 32 << 20;
+/// The most standard error that is read: an error of `pm` with the story of its job.
+const ERRORS_MAX_BYTES: usize = 256 << 10;
 /// The largest frame of input.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks and events that wait for a slow reader.
+/// Chunks that wait for a slow reader.
 const QUEUED: usize = 8;
 
 pub(crate) type ByteStream = BoxStream<'static, io::Result<Bytes>>;
@@ -82,11 +86,14 @@ pub(crate) fn bytes_of(content: impl Into<Bytes>) -> ByteStream {
     stream::iter([Ok(content.into())]).boxed()
 }
 
-/// A form whose commands show their output below it. It keeps its input, so that a failure can be corrected.
+/// A form that runs commands. It keeps its input, and gets their outcome at its end.
 pub(crate) fn command_form(path: &str, content: &Markup) -> Markup {
     html! {
-        form .fields .across method="post" action=(path) data-command { (content) }
-        noscript { p .note { "This form needs JavaScript." } }
+        form .fields .across method="post" action=(path) data-command {
+            (content)
+            div .outcome .whole aria-live="polite" {}
+            noscript { p .note { "This form needs JavaScript." } }
+        }
     }
 }
 
@@ -124,96 +131,127 @@ pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(
     Ok((read_fields(&fields)?, file.boxed()))
 }
 
-/// The output below a form, while its work runs.
-pub(crate) struct Transcript {
-    pub(crate) visitor: Visitor,
-    events: mpsc::Sender<Event>,
+/// The end of a form's work.
+pub(crate) enum Outcome {
+    /// The path of the next page.
+    Go(String),
+    /// The part to show in the form.
+    Show(Markup),
 }
 
-impl Transcript {
-    /// Shows a line.
-    pub(crate) async fn print(&self, line: &str) {
-        let message = json!({ "text": format!("{line}\n") });
+/// An error of `pm`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct CommandFailure {
+    pub(crate) code: String,
+    pub(crate) why: String,
+    pub(crate) next: Option<String>,
+    pub(crate) output: String,
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) comparison: Vec<Difference>,
+}
+
+impl From<Refusal> for CommandFailure {
+    fn from(Refusal(problem, comparison): Refusal) -> Self {
+        Self {
+            why: problem.detail,
+            faults: problem.faults,
+            comparison: comparison.unwrap_or_default().into(),
+            ..Self::default()
+        }
+    }
+}
+
+impl Render for CommandFailure {
+    fn render(&self) -> Markup {
+        html! {
+            section .trouble role="alert" {
+                h2 { (advice(&self.why, None)) }
+                @if !self.faults.is_empty() { ul { @for fault in &self.faults { li { "Line " (fault.line) ": " (sentence(&fault.message)) } } } }
+                @if let Some(next) = &self.next { p { (advice(next, None)) } }
+                (tail(&self.output))
+            }
+        }
+    }
+}
+
+/// The result of work that runs `pm`.
+pub(crate) type CommandResult<T> = Result<T, Box<CommandFailure>>;
+
+impl From<Refusal> for Box<CommandFailure> {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(refusal.into())
+    }
+}
+
+/// Does the work of a form, and responds with one event. Until then, the stream keeps proxies from giving up.
+pub(crate) fn respond(
+    visitor: &Visitor,
+    work: impl Future<Output = CommandResult<Outcome>> + Send + 'static,
+) -> Response {
+    let (sender, receiver) = mpsc::channel(1);
+    let shutdown = visitor.console.shutdown.clone();
+    tokio::spawn(async move {
+        let message = match shutdown.run_until_cancelled(work).await {
+            Some(Ok(Outcome::Go(path))) => json!({ "go": path }),
+            Some(Ok(Outcome::Show(part))) => json!({ "show": part.into_string() }),
+            Some(Err(failure)) => json!({ "show": failure.render().into_string() }),
+            None => return,
+        };
+        // This fails if the browser has left.
         drop(
-            self.events
+            sender
                 .send(Event::default().data(message.to_string()))
                 .await,
         );
-    }
-
-    /// Runs commands until one fails, and shows their output.
-    pub(crate) async fn run(&self, steps: Vec<Step>) -> PageResult<()> {
-        for step in steps {
-            let frames = self.visitor.run_pm(step).await?;
-            let shown = show(frames, &self.events).await;
-            shown.map_err(|error| Refusal::command_failed(&error))?;
-        }
-        Ok(())
-    }
-}
-
-/// Does the work of a form, and responds with its output. `link` finds the page to visit afterwards.
-pub(crate) fn respond<W: Future<Output = PageResult<()>> + Send + 'static>(
-    visitor: Visitor,
-    work: impl FnOnce(Transcript) -> W,
-    link: impl Future<Output = Option<(String, &'static str)>> + Send + 'static,
-) -> Response {
-    let (sender, receiver) = mpsc::channel(QUEUED);
-    let shutdown = visitor.console.shutdown.clone();
-    let work = work(Transcript {
-        visitor,
-        events: sender.clone(),
-    });
-    tokio::spawn(async move {
-        let work = async {
-            let failure = work
-                .await
-                .err()
-                .map(|refusal| capitalized(&refusal.0.detail));
-            let end = json!({ "failure": failure, "link": link.await });
-            drop(sender.send(Event::default().data(end.to_string())).await);
-        };
-        tokio::select! {
-            () = work => {}
-            () = sender.closed() => {}
-            () = shutdown.cancelled() => {}
-        }
     });
     live::events(receiver)
 }
 
-/// Sends the output of a command line by line.
-async fn show(mut frames: FrameStream, events: &mpsc::Sender<Event>) -> io::Result<()> {
-    let mut pending = Vec::new();
-    while let Some((kind, content)) = frames.try_next().await? {
-        let is_end = kind == FrameKind::End;
-        pending.extend(content.iter().filter(|_| !is_end));
-        let complete = pending
-            .iter()
-            .rposition(|byte| *byte == b'\n')
-            .map_or(0, |end| end + 1);
-        let is_forced = is_end || pending.len() > CHUNK_BYTES;
-        let lines: Vec<u8> = pending
-            .drain(..if is_forced { pending.len() } else { complete })
-            .collect();
-        let text = anstream::adapter::strip_str(&String::from_utf8_lossy(&lines)).to_string();
-        drop(
-            events
-                .send(Event::default().data(json!({ "text": text }).to_string()))
-                .await,
-        );
-        if is_end {
-            return check(&content, b"");
-        }
-    }
-    Err(io::Error::other("the connection to the node was lost"))
-}
-
 impl Visitor {
     /// Starts `pm` with the visitor's rights.
-    pub(crate) async fn run_pm(&self, step: Step) -> PageResult<FrameStream> {
+    pub(crate) async fn run_pm(&self, mut step: Step) -> PageResult<FrameStream> {
+        // With this, `pm` refuses a warning that the visitor has not confirmed.
+        if step
+            .arguments
+            .iter()
+            .take(1)
+            .any(|verb| verb == "deploy" || verb == "install")
+        {
+            step.arguments
+                .insert(1, format!("--confirms={}", self.consent.confirms));
+        }
         let body = request_body(&json!(step.arguments), input_frames(step.input));
         self.stream(&SESSION, &(), body).await.map(frames_of)
+    }
+
+    /// Runs `pm` to its end, and reads its result or its error.
+    pub(crate) async fn ask_pm<T: DeserializeOwned + Default>(
+        &self,
+        mut step: Step,
+    ) -> CommandResult<T> {
+        #[derive(Deserialize)]
+        struct Printed {
+            error: CommandFailure,
+        }
+        let options = step.arguments.iter().position(|word| word == "--");
+        step.arguments.insert(
+            options.unwrap_or(step.arguments.len()),
+            "--format=json".to_owned(),
+        );
+        let output = collect(self.run_pm(step).await?).await.map_err(|refusal| {
+            let last_line = refusal.0.detail.lines().last().unwrap_or_default();
+            serde_json::from_str::<Printed>(last_line)
+                .map_or_else(|_| refusal.into(), |printed| Box::new(printed.error))
+        })?;
+        // Some verbs have no result.
+        let result = serde_json::Deserializer::from_slice(&output)
+            .into_iter()
+            .next()
+            .transpose();
+        Ok(result
+            .map_err(|error| Refusal::command_failed(&error.into()))?
+            .unwrap_or_default())
     }
 
     /// Starts a command in an application. `input` consists of frames.
@@ -279,7 +317,7 @@ pub(crate) fn output_of(frames: FrameStream) -> ByteStream {
                     return Ok(Some((content.into(), (frames, errors))));
                 }
                 Some((FrameKind::End, content)) => return check(&content, &errors).map(|()| None),
-                Some((_, content)) if errors.len() < OUTPUT_TAIL_MAX_BYTES => {
+                Some((_, content)) if errors.len() < ERRORS_MAX_BYTES => {
                     errors.extend(content);
                 }
                 Some(_) => {}

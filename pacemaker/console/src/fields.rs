@@ -7,7 +7,11 @@ use http::StatusCode;
 use maud::{Markup, Render, html};
 
 use crate::api_calls::{PageResult, Refusal};
+use crate::icons::icon;
 use crate::page::confirmation;
+
+/// The placeholder for the port in a start command, which runs without a shell.
+const PORT: &str = "%(port)d";
 
 /// A labeled field of a form.
 #[derive(Clone, Debug, Default)]
@@ -147,7 +151,7 @@ pub(crate) fn fields_form(path: &str, button: &str, fields: &[Field<'_>]) -> Mar
     html! {
         form .fields .across method="post" action=(path) {
             @for one in fields { (one) }
-            div .actions { button .main { (button) } }
+            div .actions { button { (button) } }
         }
     }
 }
@@ -158,9 +162,38 @@ pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, 
         form method="post" action=(path) {
             @if !question.is_empty() { (confirmation(question)) }
             @for (name, value) in values { input type="hidden" name=(name) value=(value); }
-            button .quiet { (button) }
+            button .quiet .danger[button.starts_with("Delete")] { (button) }
         }
     }
+}
+
+/// The same for a change whose comparison is always shown first.
+pub(crate) fn reviewed_action(path: &str, button: &str, values: &[(&str, &str)]) -> Markup {
+    action(path, button, "", &[values, &[("review", "yes")]].concat())
+}
+
+/// A button that opens a list of rarer actions on the named thing.
+pub(crate) fn menu(subject: &str, items: &Markup) -> Markup {
+    html! {
+        @if !items.0.is_empty() {
+            details .menu name="menu" { summary aria-label={ "Actions for " (subject) } { (icon("more")) } div { (items) } }
+        }
+    }
+}
+
+/// The notice of a page without content, which says what would be there.
+pub(crate) fn empty_state(symbol: &str, title: &str, text: &Markup) -> Markup {
+    html! { div .empty { (icon(symbol)) h2 { (title) } p { (text) } } }
+}
+
+/// A start command as a person writes it, in the form that the cluster takes.
+pub(crate) fn stored_command(typed: &str) -> String {
+    typed.replace("${PORT}", PORT).replace("$PORT", PORT)
+}
+
+/// The reverse.
+pub(crate) fn typed_command(stored: &str) -> String {
+    stored.replace(PORT, "$PORT")
 }
 
 /// A table with a last column for buttons, or a sentence if it has no rows.

@@ -2,6 +2,7 @@
 
 use common::api::statistics::Point;
 use common::id::{NodeId, VersionNumber};
+use common::size::ByteSize;
 use common::time::{Span, Timestamp};
 use maud::{Markup, html};
 
@@ -61,15 +62,50 @@ impl TimeAxis {
     }
 }
 
+/// The unit of a graph's values.
+#[derive(Clone, Copy)]
+pub(crate) struct Unit {
+    format: fn(u64) -> String,
+    is_binary: bool,
+}
+
+impl Unit {
+    pub(crate) const BYTES: Self = Self::binary(|bytes| ByteSize(bytes).to_string());
+
+    pub(crate) const fn decimal(format: fn(u64) -> String) -> Self {
+        Self {
+            format,
+            is_binary: false,
+        }
+    }
+
+    /// A unit whose round numbers are powers of two.
+    pub(crate) const fn binary(format: fn(u64) -> String) -> Self {
+        Self {
+            format,
+            is_binary: true,
+        }
+    }
+
+    /// The top of the axis: the first round number from the highest value on.
+    fn limit(self, highest: u64) -> u64 {
+        if self.is_binary {
+            return highest.checked_next_power_of_two().unwrap_or(highest);
+        }
+        let powers = std::iter::successors(Some(100_u64), |power| power.checked_mul(10));
+        let mut round = powers.flat_map(|power| [1, 2, 5].map(|digit| power.saturating_mul(digit)));
+        round.find(|limit| *limit >= highest).unwrap_or(highest)
+    }
+}
+
 /// A graph with its title, latest values and axes.
-pub(crate) fn graph(
-    title: &str,
-    axis: &TimeAxis,
-    lines: &[Line],
-    format_value: impl Fn(u64) -> String,
-) -> Markup {
+pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) -> Markup {
+    let format_value = unit.format;
     let values = || lines.iter().flat_map(|line| line.values.iter().flatten());
     let highest = values().copied().max();
+    let limit = highest
+        .filter(|value| *value > 0)
+        .map(|value| unit.limit(value));
     let has_gaps = lines.iter().any(|line| line.values.contains(&None));
     html! {
         figure .graph {
@@ -84,11 +120,11 @@ pub(crate) fn graph(
                 }
             }
             div .plot {
-                div .values { span { (highest.filter(|value| *value > 0).map(&format_value).unwrap_or_default()) } span { "0" } }
-                (drawing(lines, highest.unwrap_or(0), &axis.marks()))
+                div .values { span { (limit.map(format_value).unwrap_or_default()) } span { "0" } }
+                (drawing(lines, limit.unwrap_or(0), &axis.marks()))
                 div .times {
                     span { (axis.length.rounded()) " ago" }
-                    @if has_gaps || highest.is_none() { span .gap { "no figures" } }
+                    @if has_gaps || highest.is_none() { span .gap { "no data" } }
                     span { "now" }
                 }
             }
@@ -177,6 +213,20 @@ mod tests {
         let start = |first| fitted(&points, |point| *point >= first)[0];
 
         assert_eq!([start(20), start(59), start(99)], [20, 55, 0]);
+    }
+
+    #[test]
+    fn axes_end_at_round_numbers() {
+        let unit = |is_binary| Unit {
+            format: |value| value.to_string(),
+            is_binary,
+        };
+
+        assert_eq!(
+            [7, 1_300, 5_000, 5_001].map(|value| unit(false).limit(value)),
+            [100, 2_000, 5_000, 10_000]
+        );
+        assert_eq!(unit(true).limit(23 << 20), 32 << 20);
     }
 
     #[test]

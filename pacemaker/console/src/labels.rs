@@ -120,6 +120,25 @@ pub(crate) fn count_running(instance_type: &InstanceTypeView) -> u32 {
     u32::try_from(running.count()).unwrap_or(u32::MAX)
 }
 
+/// The state of the instances of a type, such as "2 of 3 running".
+pub(crate) fn type_state(instance_type: &InstanceTypeView) -> Markup {
+    let (instances, wanted) = (&instance_type.instances, instance_type.quantity);
+    let running = count_running(instance_type);
+    let tone = match running {
+        _ if !instances.is_empty() && instances.iter().all(|instance| instance.is_completed) => {
+            return state(Tone::Off, "Completed");
+        }
+        _ if instances.iter().any(|instance| instance.is_asleep) => {
+            return state(Tone::Off, "Asleep");
+        }
+        _ if wanted == 0 => Tone::Off,
+        0 => Tone::Bad,
+        _ if running < wanted => Tone::Odd,
+        _ => Tone::Good,
+    };
+    state(tone, &format!("{running} of {wanted} running"))
+}
+
 /// A time, which the script replaces with "3 minutes ago".
 pub(crate) fn time(at: Timestamp) -> Markup {
     let text = at.to_string();
@@ -132,7 +151,9 @@ pub(crate) fn milli(value: u64) -> String {
     match value {
         0 => "0".to_owned(),
         1..100 => format!("0.0{}", value.div_ceil(10).min(9)),
-        100..10_000 => format!("{}.{}", value / 1000, value / 100 % 10),
+        100..10_000 if !value.is_multiple_of(1000) => {
+            format!("{}.{}", value / 1000, value / 100 % 10)
+        }
         _ => (value / 1000).to_string(),
     }
 }

@@ -15,6 +15,7 @@ mod fields;
 mod follow;
 mod graph;
 mod guard;
+mod icons;
 mod instance_lines;
 mod labels;
 mod output;

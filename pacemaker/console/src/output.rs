@@ -5,9 +5,6 @@ use common::api::logs::LogTimes;
 use common::log_lines::{LineSplitter, RawLine};
 use maud::{Markup, html};
 
-/// The number of lines that the box of a failure shows.
-const LAST_LINES: usize = 10;
-
 /// Splits the output of a job or cron into lines.
 #[derive(Debug, Default)]
 pub(crate) struct Lines(LineSplitter);
@@ -43,13 +40,11 @@ pub(crate) fn readable(line: &str) -> String {
     visible.filter(is_shown).collect()
 }
 
-/// The last lines of the output of a failed program; empty if it wrote nothing.
-pub(crate) fn last_lines(output: &str) -> Markup {
-    let lines = output.trim_end().lines().rev().take(LAST_LINES);
-    let lines: Vec<String> = lines.map(readable).collect();
+/// The stored end of a failed program's output, as a whole: its error may come before a long stack.
+pub(crate) fn tail(output: &str) -> Markup {
     html! {
-        @if !lines.is_empty() {
-            pre .log tabindex="0" { @for line in lines.iter().rev() { (line) "\n" } }
+        @if !output.trim().is_empty() {
+            pre .log tabindex="0" { @for line in output.trim_end().lines() { (readable(line)) "\n" } }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod form;
 pub(crate) mod live;
+pub(crate) mod review;
 mod text;
 
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect};
-pub(crate) use self::text::{field_error, folded, sentence};
+pub(crate) use self::text::{advice, control_in, field_error, folded, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::rights::Rights;
 use crate::{Console, assets};
@@ -173,7 +174,7 @@ impl Page {
                             }
                         }
                         div .who {
-                            a .help href={ "/manual/docs/" (self.manual) } { "Manual" }
+                            a href={ "/manual/docs/" (self.manual) } { "Manual" }
                             @if let Some(rights) = rights {
                                 a href="/account" title="My account" { (rights.name()) }
                                 form method="post" action="/sign-out" { button .quiet { "Sign out" } }
@@ -326,7 +327,7 @@ fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -
     } = &refusal.0;
     let markup = html! {
         h1 { (title) }
-        p .detail { (sentence(detail)) }
+        p .detail { (advice(detail, None)) }
         @if !faults.is_empty() {
             ul { @for fault in faults { li { "Line " (fault.line) ": " (fault.message) } } }
         }

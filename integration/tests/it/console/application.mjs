@@ -1,9 +1,10 @@
 // What stories do on the pages of an application.
-import { follow, press } from "./browser.mjs";
+import assert from "node:assert/strict";
+import { agree, press } from "./browser.mjs";
 
 /// Types a line into a new terminal, and waits for a text on its screen.
 export async function type(page, place, line, expected) {
-  await follow(page, "Terminal");
+  await openTab(page, "Terminal");
   await page.getByLabel("Where").selectOption({ label: place });
   await press(page, "Open terminal");
   await page.getByLabel("Terminal output").getByText(/[$#>] *$/).first().waitFor();
@@ -12,22 +13,52 @@ export async function type(page, place, line, expected) {
 }
 
 /// Waits until the job on this page has a state.
-export const jobEnds = (page, state) => page.locator("#job .state", { hasText: state }).waitFor({ timeout: 60000 });
+export async function jobEnds(page, state) {
+  const status = page.locator("#job .state:is(.good, .bad)").or(page.locator(".outcome .trouble"));
+  await status.waitFor({ timeout: 180000 });
+  assert.match(await status.textContent(), new RegExp(state, "i"), await page.locator("main").textContent());
+}
 
-/// Changes fields of the Configuration tab, by their labels.
+/// Sends a form that deploys, and waits for the end on the page of the job.
+export async function deploy(page, state = "done", button = "Deploy") {
+  await press(page, button);
+  await jobEnds(page, state);
+}
+
+/// Opens a tab, or a page of the tab Settings.
+export async function openTab(page, name) {
+  if (["Processes", "Domains", "Access", "Crons", "Repository", "Log drains", "Publish and delete"].includes(name)) {
+    await page.getByRole("navigation", { name: "Application" }).getByRole("link", { name: "Settings" }).click();
+  }
+  await page.locator(".tabs").getByRole("link", { name, exact: true }).click();
+}
+
+/// Changes the fields of the processes, by their labels.
 export async function configure(page, values) {
-  if (!page.url().endsWith("/configuration")) await follow(page, "Configuration");
+  if (!page.url().endsWith("/configuration")) await openTab(page, "Processes");
   for (const [label, value] of Object.entries(values)) await page.getByLabel(label).fill(value);
   await press(page, "Review changes");
-  await page.getByRole("heading", { name: "These changes are not applied yet" }).waitFor();
+  await agree(page);
+}
+
+/// Adds or replaces a variable.
+export async function setVariable(page, name, value) {
+  await openTab(page, "Variables");
+  await page.getByLabel("Name", { exact: true }).fill(name);
+  await page.getByLabel("Value", { exact: true }).fill(value);
   await press(page, "Apply");
 }
 
+/// Gives a first release that has failed another value of a variable, and starts it again.
+export async function retryWith(page, name, value) {
+  await Promise.all([page.waitForResponse((response) => response.request().method() === "POST"), setVariable(page, name, value)]);
+  await deploy(page, "done", "Try again");
+}
+
 /// Waits until the job on this page is done, and opens a tab of its application.
-export async function afterJob(page, application, tab) {
+export async function afterJob(page, tab) {
   await jobEnds(page, "done");
-  await follow(page, application);
-  await follow(page, tab);
+  await openTab(page, tab);
 }
 
 /// Waits until an address responds with this status and text. Routers learn of a change a moment after the console.

@@ -85,22 +85,31 @@ export async function submit(page, values, button) {
   if (button) await press(page, button);
 }
 
-/// Sends a form that runs commands, and returns their output.
-export async function run(page, button, outcome = "Done") {
+/// Opens the menu of a thing, and chooses an item.
+export async function choose(within, subject, item) {
+  await within.getByLabel(`Actions for ${subject}`).first().click();
+  await within.locator(".menu[open]").getByText(item, { exact: true }).click();
+}
+
+/// Confirms the question or the review in the dialog.
+export const agree = (page) => page.locator("dialog button.main").click();
+
+/// Sends a form that runs commands and stays on its page. Returns its outcome, which must match a pattern.
+export async function run(page, button, expected = /./) {
   await (page.url().endsWith("/data") ? confirm : press)(page, button);
-  const status = page.locator(".result [role=status]:not(.busy)");
-  await status.waitFor({ timeout: 180000 });
-  const output = await page.locator(".result").textContent();
-  assert.match(await status.textContent(), new RegExp(outcome), output);
-  return output;
+  await page.locator(".outcome .busy").waitFor();
+  await page.locator(".outcome .busy").waitFor({ state: "detached", timeout: 180000 });
+  const outcome = (await page.locator(".outcome").allTextContents()).join("");
+  assert.match(outcome, expected);
+  return outcome;
 }
 
 /// Checks a page with axe: wide and light, and narrow and dark. With PM_SCREENSHOTS, saves pictures of all four
 /// combinations in that directory.
-export async function inspect(page, modules) {
+export async function inspect(page, modules, suffix = "") {
   await page.waitForLoadState("load");
   await page.evaluate(readFileSync(`${modules}/node_modules/axe-core/axe.min.js`, "utf8"));
-  const name = new URL(page.url()).pathname.replaceAll("/", "-");
+  const name = new URL(page.url()).pathname.replaceAll("/", "-") + suffix;
   const directory = process.env.PM_SCREENSHOTS;
   const others = directory ? [[390, "light"], [1280, "dark"]] : [];
   for (const [width, colorScheme] of [...others, [390, "dark"], [1280, "light"]]) {

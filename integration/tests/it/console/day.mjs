@@ -1,18 +1,16 @@
 // A day with the console: sign in, deploy from a repository, watch it, break it, read why, go back, invite a colleague who
 // sees only one application, sign out.
 import assert from "node:assert/strict";
-import { accept, press, run, signIn, tell } from "./browser.mjs";
+import { deploy, jobEnds, openTab, setVariable } from "./application.mjs";
+import { accept, agree, choose, press, run, signIn, tell } from "./browser.mjs";
 
 const [, , modules, pictures, base, invitation, repository] = process.argv;
 const PASSWORD = "correct horse battery staple";
 
 /// Sets a variable, and waits until its release has come to an end.
 async function set(page, name, value, end) {
-  await page.getByRole("link", { name: "Settings" }).click();
-  await page.getByLabel("Name").fill(name);
-  await page.getByLabel("Value").fill(value);
-  await press(page, "Save");
-  await page.locator("#job .state", { hasText: end }).waitFor();
+  await setVariable(page, name, value);
+  await jobEnds(page, end);
 }
 
 await tell(modules, pictures, async (open) => {
@@ -25,23 +23,21 @@ await tell(modules, pictures, async (open) => {
   await page.getByRole("link", { name: "deploy a repository" }).click();
   await page.getByLabel("Repository URL").fill(repository);
   await page.getByLabel("Application name").fill("my shop");
-  await run(page, "Deploy", "not a valid application name");
+  await run(page, "Show the plan", /not a valid application name/);
   // What was typed is still there.
   assert.equal(await page.getByLabel("Repository URL").inputValue(), repository);
   await page.getByLabel("Application name").fill("shop");
   // The forge wants a password.
-  assert.match(await run(page, "Show the plan", "failed"), /Private repository/);
-  await run(page, "Deploy", "Private repository");
+  await run(page, "Show the plan", /Private repository/);
   await page.getByText("Private repository", { exact: true }).click();
   await page.getByLabel("Username").fill("ada");
   await page.getByLabel("Token or password").fill(process.env.FORGE_PASSWORD);
-  assert.match(await run(page, "Show the plan"), /web/);
+  await run(page, "Show the plan", /Start command/);
   await page.getByLabel("Variables").fill("TOWN=Perth");
-  assert.match(await run(page, "Deploy"), /release 1/);
-  await page.getByRole("link", { name: "Open the application" }).click();
+  await deploy(page);
   await page.locator("#head .state", { hasText: "Running" }).waitFor();
   const front = await open();
-  const address = await page.getByRole("link", { name: "Open" }).getAttribute("href");
+  const address = await page.getByRole("link", { name: "Open", exact: true }).getAttribute("href");
   await front.goto(address);
   assert.equal(await front.textContent("body"), "open");
 
@@ -55,7 +51,7 @@ await tell(modules, pictures, async (open) => {
   await page.locator("#trouble .log", { hasText: "there is no till" }).waitFor();
   await press(page, "Keep release 1 running");
   await page.locator("#trouble .trouble").waitFor({ state: "hidden" });
-  await page.getByRole("link", { name: "Logs" }).click();
+  await openTab(page, "Logs");
   await page.locator(".log", { hasText: "there is no till" }).waitFor();
   await page.getByRole("searchbox").fill("IS OPEN");
   await press(page, "Search");
@@ -79,36 +75,36 @@ await tell(modules, pictures, async (open) => {
   await page.waitForURL(/request=/);
   await page.locator(".log div", { hasText: '"GET / HTTP' }).first().waitFor();
   // A release that does not come up changes nothing.
-  await page.getByRole("link", { name: "Settings" }).click();
+  await openTab(page, "Variables");
   await page.getByRole("row", { name: "TOWN" }).waitFor();
   assert.equal(await page.getByRole("row", { name: "TILL" }).count(), 0);
 
   await set(page, "SIGN", "closed for ever", "done");
   await front.reload();
   assert.equal(await front.textContent("body"), "closed for ever");
-  await page.getByRole("link", { name: "shop", exact: true }).first().click();
-  await page.getByLabel("Actions for release 1").click();
-  await press(page, "Roll back to here");
-  await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
-  await page.locator("#job .state", { hasText: "done" }).waitFor();
+  await openTab(page, "Deployments");
+  await choose(page, "release 1", "Roll back to this");
+  await agree(page);
+  await jobEnds(page, "done");
   await front.reload();
   assert.equal(await front.textContent("body"), "open");
 
-  await page.getByRole("link", { name: "shop", exact: true }).first().click();
-  await page.getByRole("link", { name: "Settings" }).click();
-  await page.getByText("Set several variables").click();
+  await openTab(page, "Variables");
+  await page.getByText("Paste a .env file").click();
   await page.getByLabel("One variable per line").fill("# what Heroku had\nexport LEVEL='debug'\nPORT=5000\nSIGN=open late");
-  await page.getByLabel("Secrets (cannot be viewed after saving)").uncheck();
-  await press(page, "Save all");
+  await page.getByLabel("Store them as secrets").uncheck();
+  await press(page, "Apply");
   await page.locator("#job .state", { hasText: "done" }).waitFor();
   await front.reload();
   assert.equal(await front.textContent("body"), "open late");
-  await page.getByRole("link", { name: "shop", exact: true }).first().click();
-  await page.getByRole("link", { name: "Settings" }).click();
-  await page.getByRole("row", { name: "SIGN" }).getByRole("link", { name: "Edit" }).click();
-  assert.equal(await page.getByLabel("Value").inputValue(), "open late");
+  await openTab(page, "Variables");
+  assert.equal(await page.getByLabel("Value of SIGN").inputValue(), "open late");
+  await page.getByLabel("Value of SIGN").fill("open early");
+  await page.getByLabel("Remove LEVEL").check();
+  await deploy(page, "done", "Apply");
+  assert.match(await page.title(), /^Applying 2 variables/);
 
-  await page.getByRole("link", { name: "Crons" }).click();
+  await openTab(page, "Crons");
   await page.getByLabel("Name").fill("count");
   await page.getByLabel("Command, or path").fill("python3 -c 'print(6 * 7)'");
   await page.locator("[name=runspec]").fill("30 3 * * *");
@@ -116,7 +112,7 @@ await tell(modules, pictures, async (open) => {
   await press(page, "Add");
   await press(page, "Run now");
   await page.locator(".log", { hasText: "42" }).waitFor();
-  await page.getByRole("link", { name: "Crons" }).click();
+  await openTab(page, "Crons");
   await press(page, "Remove");
   await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
   await page.getByText("No crons yet").waitFor();
@@ -133,7 +129,7 @@ await tell(modules, pictures, async (open) => {
   assert.equal(await colleague.getByText("hello").count(), 0);
   await colleague.getByRole("link", { name: "shop", exact: true }).click();
   await colleague.locator("#head .state", { hasText: "Running" }).waitFor();
-  assert.equal(await colleague.getByRole("button", { name: "Restart" }).count(), 0);
+  assert.equal(await colleague.getByRole("button", { name: "Deploy" }).or(colleague.getByLabel("Actions for")).count(), 0);
   await colleague.goto(`${base}/new`);
   await colleague.getByText("Only the developers of a workspace").waitFor();
   await colleague.goto(`${base}/no/such/page`);

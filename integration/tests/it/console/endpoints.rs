@@ -7,11 +7,11 @@ use std::path::Path;
 use anyhow::Result;
 
 /// The reasons, each with its endpoints: the module of `common::api`, and the constant.
-const UNUSED: [(&str, &str); 8] = [
+const UNUSED: [(&str, &str); 7] = [
     (
         "A page runs `pm`, which calls it.",
         "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN \
-         imports::FINISH packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
+         imports::FINISH jobs::SET_FINDINGS packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
     ),
     (
         "The Configuration page makes this change through a document.",
@@ -37,7 +37,6 @@ const UNUSED: [(&str, &str); 8] = [
         "It discards data without a backup, which should not take only a click.",
         "applications::DELETE_WITHOUT_BACKUP services::REMOVE_WITHOUT_BACKUP upgrades::DELETE_OLD_DATA",
     ),
-    ("No page shows a secret.", "settings::REVEAL"),
     (
         "A mistake can lock everyone out of the console.",
         "cluster::FORGET_HOSTNAME users::SET_PROVIDER",

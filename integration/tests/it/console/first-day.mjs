@@ -1,8 +1,8 @@
 // A first day without `pm`: install a recipe, deploy an archive with a database, add a domain and a password, break the
 // application, see why, roll back, and restore a backup. Then axe checks each page, and a viewer looks at them.
 import assert from "node:assert/strict";
-import { accept, confirm, follow, inspect, press, run, tell } from "./browser.mjs";
-import { configure, jobEnds, type } from "./application.mjs";
+import { configure, deploy, jobEnds, openTab, retryWith, type } from "./application.mjs";
+import { accept, agree, choose, confirm, follow, inspect, press, run, tell } from "./browser.mjs";
 
 const [, , modules, pictures, base, invitation, archive] = process.argv;
 const PASSWORD = "correct horse battery staple";
@@ -11,41 +11,52 @@ const FILE_NAME = "<img src=x onerror=alert(1)>.html";
 async function installRecipe(page) {
   await page.getByRole("heading", { name: "Left to set up" }).waitFor();
   await follow(page, "New application");
-  await page.getByRole("link", { name: "radicale" }).click();
-  assert.match(await run(page, "Install"), /ADMIN_PASSWORD/);
-  await follow(page, "Open the application");
-  await page.locator("#head .state", { hasText: "Running" }).waitFor();
+  await page.getByRole("link", { name: "Radicale" }).click();
+  await inspect(page, modules, "-recipe");
+  await press(page, "Install");
+  await page.locator(".steps [aria-current] [data-since]").waitFor({ timeout: 60000 });
+  await inspect(page, modules, "-running");
+  // B8: leaving the page loses nothing.
+  const job = page.url();
+  await follow(page, "Applications");
+  await page.goto(job);
+  await jobEnds(page, "done");
+  await page.getByLabel("Reveal ADMIN_PASSWORD").click();
+  await page.locator(".result code", { hasText: /^\w{24}$/ }).waitFor();
+  await page.locator(".result", { hasText: /Address.*radicale.*User.*admin.*First steps/ }).waitFor();
+  await inspect(page, modules, "-installed");
 }
 
 async function deployArchive(page) {
   await page.goto(`${base}/new/archive`);
   await page.getByLabel("Archive").setInputFiles(archive);
+  assert.equal(await page.getByLabel("Application name").inputValue(), "shop");
   await page.getByLabel("Application name").fill("radicale");
-  await run(page, "Deploy", "already has an application");
-  await page.getByLabel("Application name").fill("other-than-in-the-manifest");
-  assert.match(await run(page, "Show the plan"), /other-than-in-the-manifest/);
+  await run(page, "Show the plan", /already has an application/);
   await page.getByLabel("Application name").fill("shop");
-  await page.getByLabel("Start command").fill("python3 -u app.py %(port)d");
-  assert.match(await run(page, "Show the plan"), /web/);
-  await page.getByLabel("Database").selectOption({ label: "PostgreSQL" });
+  await run(page, "Show the plan", /python.*web runs/is);
+  await page.getByLabel("Start command").fill("python3 -u app.py $PORT");
+  await page.getByLabel("Add a database").selectOption({ label: "PostgreSQL" });
   await page.getByLabel("Variables").fill("TILL=stolen");
-  assert.match(await run(page, "Deploy", "failed"), /there is no till <script>/);
-  await page.getByLabel("Variables").fill("TILL=full");
-  await run(page, "Deploy");
-  await follow(page, "Open the application");
+  await inspect(page, modules, "-plan");
+  await deploy(page, "failed");
+  await page.locator(".trouble .log", { hasText: "there is no till <script>" }).waitFor();
+  await inspect(page, modules, "-failed");
+  await retryWith(page, "TILL", "full");
+  await openTab(page, "Overview");
   await page.locator(".parts", { hasText: "PostgreSQL" }).waitFor();
   return page.url();
 }
 
 async function protect(page, open) {
   const address = `http://store.localhost:${new URL(base).port}/`;
-  await follow(page, "Domains");
+  await openTab(page, "Domains");
   await page.getByLabel("Hostname").fill("store.localhost");
   await press(page, "Add");
   await page.getByRole("button", { name: "Check again" }).waitFor();
-  await follow(page, "Access");
+  await openTab(page, "Access");
   await page.getByLabel("Visitor's name").fill("guest");
-  await page.getByLabel("Password").fill(PASSWORD);
+  await page.getByLabel("Password", { exact: true }).fill(PASSWORD);
   await press(page, "Set password");
   await page.getByRole("row", { name: "guest" }).waitFor();
   const stranger = await open({ httpCredentials: { username: "guest", password: "wrong" } });
@@ -60,56 +71,61 @@ async function breakAndRollBack(page, guest) {
   await configure(page, { "Start command": "python3 missing.py" });
   await jobEnds(page, "failed");
   await page.locator(".trouble", { hasText: "missing.py" }).first().waitFor();
-  await follow(page, "shop");
+  await openTab(page, "Overview");
+  await inspect(page, modules, "-failed");
   // A form that was opened earlier leaves alone what was changed since.
   const earlier = await page.context().newPage();
   await earlier.goto(`${page.url()}/configuration`);
   await configure(page, { "Memory limit": "300M" });
   await jobEnds(page, "done");
-  await configure(earlier, { "Start command": "python3 -m http.server %(port)d" });
+  await configure(earlier, { "Start command": "python3 -m http.server $PORT" });
   await jobEnds(earlier, "done");
   await earlier.close();
-  await follow(page, "shop");
-  await follow(page, "Configuration");
+  await openTab(page, "Processes");
   assert.equal(await page.getByLabel("Memory limit").inputValue(), "300M");
   await guest.reload();
   assert.match(await guest.textContent("body"), /Directory listing/);
-  await follow(page, "Overview");
-  await page.locator(".menu summary").first().click();
-  await confirm(page, "Roll back to here");
+  await openTab(page, "Deployments");
+  assert.deepEqual(await page.locator(".status").allTextContents(), ["Current", "Earlier", "Failed", "Earlier", "Failed"]);
+  await choose(page, "release", "Roll back to this");
+  await page.locator("dialog", { hasText: "command" }).waitFor();
+  await inspect(page, modules, "-review");
+  await agree(page);
   await jobEnds(page, "done");
   await guest.reload();
   assert.equal(await guest.textContent("body"), "open");
-  await follow(page, "shop");
 }
 
 async function restore(page) {
   const sql = (line, expected) => type(page, "The shell of db", line, expected);
-  await follow(page, "Services");
-  await follow(page, "Import or go back");
+  await openTab(page, "Data");
+  await choose(page, "db", "Import or restore");
   const dump = Buffer.from("CREATE TABLE orders (id int); INSERT INTO orders VALUES (1), (2);");
   await page.getByLabel("Dump or archive").setInputFiles({ name: "dump.sql", mimeType: "text/plain", buffer: dump });
-  await run(page, "Import");
-  await follow(page, "All services");
+  await run(page, "Import", /Done/);
+  await follow(page, "Back to Data");
   const backups = page.getByRole("row", { name: "Backup" });
   const before = await backups.count();
   await press(page, "Back up now");
   await backups.nth(before).waitFor();
   await sql("DELETE FROM orders;", "DELETE 2");
-  await follow(page, "Services");
-  await confirm(page, "Restore");
+  await openTab(page, "Data");
+  await choose(page, "backup", "Restore");
+  await agree(page);
   await page.getByRole("row", { name: "replaced data" }).waitFor();
-  await page.getByText("Last backup, restore or move").waitFor();
+  await page.locator("#services .busy").waitFor({ state: "hidden" });
+  await page.getByLabel("Reveal DATABASE_URL").click();
+  await page.getByText(/^postgres.*@/).waitFor();
   await sql("SELECT 'orders=' || count(*) FROM orders;", "orders=2");
 }
 
 async function downloadFile(page) {
   await page.goto(`${base}/`);
   await follow(page, "radicale");
-  const name = await page.locator(".parts a.box b").first().textContent();
+  const name = await page.locator(".parts a.box[href$=data] b").first().textContent();
   await type(page, `The shell of ${name}`, `echo '<script>' >'${FILE_NAME}' && echo saved=$?`, "saved=0");
-  await follow(page, "Services");
-  await follow(page, "Files");
+  await openTab(page, "Data");
+  await choose(page, name, "Browse the files");
   const row = page.getByRole("row", { name: FILE_NAME });
   await row.waitFor();
   // Listing files is a job, so a page that followed changes would start one after another.
@@ -162,7 +178,8 @@ await tell(modules, pictures, async (open) => {
   await page.goto(`${base}/new/template`);
   await page.getByLabel("Template", { exact: true }).fill("static");
   await page.getByLabel("Application name").fill("site");
-  await run(page, "Deploy");
+  await run(page, "Show the plan");
+  await deploy(page);
 
   const socket = `${shop.replace("http", "ws")}/terminal/socket`;
   const other = await page.context().newPage();
@@ -170,12 +187,19 @@ await tell(modules, pictures, async (open) => {
   assert.deepEqual([await canConnect(page, socket), await canConnect(other, socket)], [true, false]);
   await other.close();
 
-  const tabs = ["", "logs", "releases", "settings", "configuration", "access", "services", "services/db/data", "domains", "crons", "repository", "terminal", "more"];
+  const tabs = ["", "deployments", "deploy", "logs", "variables", "data", "services/db/data", "terminal", "configuration", "access", "domains", "crons", "repository", "log-drains", "more"];
+  for (const [old, tab] of [["releases", "deployments"], ["settings", "variables"], ["services", "data"]]) {
+    await page.goto(`${shop}/${old}`);
+    assert.equal(page.url(), `${shop}/${tab}`);
+  }
   const others = ["", "new/repository", "new/catalog", "new/template", "new/archive", "new/compose", "machines", "machines/1", "storage", "people", "changes"];
   const administration = ["notifications", "workspaces", "workspaces/default", "usage", "backups", "certificates"];
   const all = [...tabs.map((tab) => `${shop}/${tab}`.replace(/\/$/, "")), ...[...others, ...administration.map((tab) => `admin/${tab}`)].map((path) => `${base}/${path}`)];
   for (const url of [...all, `${base}/account`, `${base}/jobs/1`, `${base}/manual/docs/start/console.md`]) {
     assert.equal((await page.goto(url)).status(), 200, url);
+    // Only logs and the terminal look like one, and only the manual has commands.
+    const terminals = page.locator("main pre:not(.manual *, .terminal *, .log-frame *, .trouble *)");
+    assert.deepEqual(await terminals.allTextContents(), [], url);
     await inspect(page, modules);
   }
 

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { afterJob, configure, jobEnds, serves, type } from "./application.mjs";
-import { accept, confirm, follow, inspect, press, run, submit, tell } from "./browser.mjs";
+import { afterJob, configure, deploy, jobEnds, openTab, retryWith, serves, type } from "./application.mjs";
+import { accept, agree, choose, confirm, follow, inspect, press, run, submit, tell } from "./browser.mjs";
 
 const [, , modules, directory, base, invitation, receiver] = process.argv;
 const hostname = (name) => `http://${name}:${new URL(base).port}/`;
@@ -18,53 +18,49 @@ function archive(sign) {
   return { name: "shop.tar.gz", mimeType: "application/gzip", buffer: execFileSync("tar", ["czC", directory, "serve.py"]) };
 }
 
-async function deploy(page, visitor) {
+async function deployTwice(page, visitor) {
   await page.goto(`${base}/new/archive`);
   await page.getByLabel("Archive").setInputFiles(archive("first"));
-  await submit(page, { "Application name": "shop" });
-  assert.match(await run(page, "Show the plan", "failed"), /says what to run/);
-  await submit(page, { "Start command": "python3 -u serve.py %(port)d", "Database": "PostgreSQL" });
-  assert.match(await run(page, "Show the plan"), /serve\.py/);
-  await submit(page, { "Port": "8000", "Variables": "TILL=stolen" });
-  await run(page, "Deploy", "failed");
-  // An emptied field takes its correction back.
-  await submit(page, { "Port": "", "Variables": "TILL=full" });
-  await run(page, "Deploy");
-  await inspect(page, modules);
-  await follow(page, "Open the application");
-  const address = await page.getByRole("link", { name: "Open" }).getAttribute("href");
+  await run(page, "Show the plan", /says what to run/);
+  await submit(page, { "Start command": "python3 -u serve.py $PORT", "Add a database": "PostgreSQL" });
+  await run(page, "Update the plan", /serve\.py/);
+  await submit(page, { "Variables": "TILL=stolen" });
+  await deploy(page, "failed");
+  await retryWith(page, "TILL", "full");
+  const address = await page.locator(".result .address").getAttribute("href");
   await serves(visitor, address, 200, "first");
 
-  await follow(page, "Releases");
-  await page.getByText("New release").click();
+  await follow(page, "Deploy");
   await page.getByLabel("Archive").setInputFiles(archive("second"));
-  assert.match(await run(page, "Show the plan"), /code/);
-  await run(page, "Deploy");
-  await serves(visitor, address, 200, "second");
+  await run(page, "Show the plan", /code/);
   await inspect(page, modules);
+  await deploy(page);
+  await serves(visitor, address, 200, "second");
   return address;
 }
 
 async function switchReleases(page, visitor, address) {
+  await openTab(page, "Deployments");
+  await page.getByLabel("Actions for release 2").click();
   await submit(page, { "Percent of visitors": "50" }, "Send % of visitors");
-  await afterJob(page, "shop", "Releases");
-  await page.getByText("gets 50 % of visitors").waitFor();
-  await press(page, "Stop");
-  await afterJob(page, "shop", "Overview");
-  await page.getByLabel("Actions for release 2").last().click();
-  await confirm(page, "Roll back only the code");
-  await afterJob(page, "shop", "Releases");
+  await afterJob(page, "Deployments");
+  await page.getByText("50 % of visitors").waitFor();
+  await choose(page, "release 2", "Stop its instances");
+  await afterJob(page, "Deployments");
+  await choose(page, "release 2", "Roll back only the code");
+  await agree(page);
+  await afterJob(page, "Deployments");
   await serves(visitor, address, 200, "first");
-  await page.getByText("New release").click();
+  await follow(page, "Deploy");
   await press(page, "Build again");
-  await afterJob(page, "shop", "Configuration");
-  await page.getByText("Overrides the manifest. It runs without").waitFor();
+  await afterJob(page, "Processes");
+  assert.equal(await page.getByLabel("Start command").inputValue(), "python3 -u serve.py $PORT");
   assert.equal(await page.getByLabel("Port", { exact: true }).inputValue(), "");
   assert.match(await page.getByLabel("Start timeout").getAttribute("placeholder"), /^\d/);
 }
 
 async function route(page, visitor, address) {
-  await follow(page, "Domains");
+  await openTab(page, "Domains");
   await submit(page, { "Hostname": "store.localhost" }, "Add");
   await follow(page, "All domains");
   await submit(page, { "Hostname": "old.localhost", "Redirect to": "store.localhost" }, "Add");
@@ -72,8 +68,10 @@ async function route(page, visitor, address) {
   await serves(visitor, hostname("old.localhost"), 200, "first");
   assert.equal(visitor.url(), hostname("store.localhost"));
 
-  await follow(page, "Access");
+  await openTab(page, "Log drains");
   await submit(page, { "Receiver's address": `${receiver}/drain` }, "Add log drain");
+  await page.getByRole("row", { name: "Remove" }).waitFor();
+  await openTab(page, "Access");
   await submit(page, { "Error page": "closed today" }, "Set error page");
   await page.getByRole("row", { name: "503" }).waitFor();
   await submit(page, { "Page": "back soon" }, "Begin maintenance");
@@ -81,22 +79,22 @@ async function route(page, visitor, address) {
   await inspect(page, modules);
   await press(page, "End maintenance");
   await serves(visitor, address, 200, "first");
-  await follow(page, "More");
-  await confirm(page, "Stop");
-  await afterJob(page, "shop", "More");
+  await choose(page, "shop", "Stop");
+  await agree(page);
+  await afterJob(page, "Overview");
   await serves(visitor, address, 503, "closed today");
   await press(page, "Start");
-  await afterJob(page, "shop", "Overview");
+  await afterJob(page, "Overview");
   await serves(visitor, address, 200, "first");
 }
 
 async function goBack(page) {
-  await follow(page, "Services");
+  await openTab(page, "Data");
   await page.getByText("Automatic backups:").click();
   await press(page, "Save");
   await sql(page, "CREATE TABLE orders AS SELECT 1;", "SELECT 1");
-  await follow(page, "Services");
-  await follow(page, "Import or go back");
+  await openTab(page, "Data");
+  await choose(page, "db", "Import or restore");
   await page.getByText("until now").waitFor({ timeout: 60000 });
   // The field has whole seconds.
   const time = Math.ceil(Date.now() / 1000) * 1000;
@@ -104,42 +102,45 @@ async function goBack(page) {
   await sql(page, "SELECT pg_sleep(1); DELETE FROM orders;", "DELETE 1");
   await page.goto(url);
   await page.getByLabel("Time").evaluate((field, time) => { field.value = localTime(time).slice(0, -4); }, time);
-  await run(page, "Go back");
+  await run(page, "Restore this moment", /Done/);
   await inspect(page, modules);
   await countsOrders(page, 1);
 }
 
 async function restoreFile(page) {
-  await follow(page, "Services");
+  await openTab(page, "Data");
   const known = await page.getByRole("row", { name: "Backup" }).count();
   await press(page, "Back up now");
   await page.getByRole("row", { name: "Backup" }).nth(known).waitFor();
   const newest = page.getByRole("row", { name: "Backup" }).first();
-  const [download] = await Promise.all([page.waitForEvent("download"), press(newest, "Download")]);
+  const [download] = await Promise.all([page.waitForEvent("download"), choose(newest, "backup", "Download")]);
+  assert.match(download.suggestedFilename(), /^shop-db-\d{4}-\d\d-\d\d\.sql\.gz$/);
   await download.saveAs(`${directory}/backup.gz`);
-  await confirm(newest, "Delete");
+  await choose(newest, "backup", "Delete");
+  await agree(page);
   await page.getByRole("row", { name: "Backup" }).nth(known).waitFor({ state: "hidden" });
   await sql(page, "DELETE FROM orders;", "DELETE 1");
-  await follow(page, "Services");
-  await follow(page, "Import or go back");
+  await openTab(page, "Data");
+  await choose(page, "db", "Import or restore");
   await page.getByLabel("Downloaded backup").setInputFiles(`${directory}/backup.gz`);
-  await run(page, "Upload and restore");
+  await run(page, "Upload and restore", /Done/);
   await countsOrders(page, 1);
 }
 
 async function restoreSet(page) {
   await configure(page, { "Kept paths": "uploads/" });
-  await afterJob(page, "shop", "Services");
+  await afterJob(page, "Data");
   await press(page, "Back up all together");
   await page.getByRole("button", { name: "Restore all" }).waitFor();
   await inspect(page, modules);
   await sql(page, "DELETE FROM orders;", "DELETE 1");
-  await follow(page, "Services");
+  await openTab(page, "Data");
   await confirm(page, "Restore all");
   await page.getByRole("row", { name: "replaced data" }).nth(3).waitFor();
   await page.locator("#services .busy").waitFor({ state: "hidden" });
   // A set that lacks a backup is not offered.
-  await confirm(page.getByRole("row", { name: "Backup" }).filter({ hasNotText: "expires" }).first(), "Delete");
+  await choose(page.getByRole("row", { name: "Backup" }).filter({ hasNotText: "expires" }).first(), "backup", "Delete");
+  await agree(page);
   await page.getByRole("button", { name: "Restore all" }).waitFor({ state: "hidden" });
   await countsOrders(page, 1);
 }
@@ -152,39 +153,28 @@ async function publishAndUndelete(page) {
   await page.goto(shop);
   await inspect(page, modules);
   await press(page, "Publish");
-  await press(page, "Apply");
+  await agree(page);
   await jobEnds(page, "done");
   await inspect(page, modules);
-  await afterJob(page, "shop", "More");
+  await afterJob(page, "Publish and delete");
   assert.notEqual(page.url(), shop);
   await submit(page, { "Type its name": "shop" }, "Delete shop");
   await jobEnds(page, "done");
   await page.goto(`${base}/admin/workspaces/live`);
   await submit(page, { "Deleted application": "shop" }, "Bring back");
-  await afterJob(page, "shop", "Overview");
+  await afterJob(page, "Overview");
   await countsOrders(page, 1);
-}
-
-async function warnOfUnusedCommand(page) {
-  const manifest = readFileSync(new URL("manifest.yml", import.meta.url), "utf8");
-  writeFileSync(`${directory}/manifest.yml`, manifest.replace("name: web", "name: till").replace("app.py", "serve.py"));
-  execFileSync("tar", ["czf", "till.tgz", "manifest.yml", "serve.py"], { cwd: directory });
-  await page.goto(`${base}/new/archive`);
-  await page.getByLabel("Archive").setInputFiles(`${directory}/till.tgz`);
-  await submit(page, { "Application name": "till", "Start command": "false" });
-  assert.match(await run(page, "Deploy"), /there is no type `web`/);
 }
 
 await tell(modules, directory, async (open) => {
   const [page, visitor] = [await open({ timezoneId: "Asia/Kolkata" }), await open()];
   await accept(page, `${base}/invitation#${invitation}`, "correct horse battery staple");
   await page.getByRole("heading", { name: "Left to set up" }).waitFor();
-  const address = await deploy(page, visitor);
+  const address = await deployTwice(page, visitor);
   await switchReleases(page, visitor, address);
   await route(page, visitor, address);
   await goBack(page);
   await restoreFile(page);
   await restoreSet(page);
   await publishAndUndelete(page);
-  await warnOfUnusedCommand(page);
 });

@@ -1,5 +1,6 @@
 //! Processes forms: reads their fields, asks for confirmation, and responds with the result.
 
+use common::api::comparison::Difference;
 use std::sync::Arc;
 
 use axum::extract::{FromRequest as _, RawForm, Request};
@@ -13,6 +14,7 @@ use http::{StatusCode, Uri};
 use maud::{Markup, html};
 use serde::de::DeserializeOwned;
 
+use super::review::{CONFIRMS, confirm_button, effects};
 use super::{Erased, Page, PageParameters, Section, path_of, refuse};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::{Console, session, visitor_connection};
@@ -43,23 +45,59 @@ pub(crate) fn confirmation(question: &str) -> Markup {
 /// The form field that contains the question.
 const QUESTION: &str = "ask";
 
-/// The page that asks for confirmation, if the form requires it. Confirming sends the same fields without the
-/// question.
-fn confirmation_page(fields: &[u8], path: &str, back_url: &str) -> Option<Page> {
-    let fields: Vec<(String, String)> = serde_urlencoded::from_bytes(fields).ok()?;
-    let (questions, rest): (Vec<_>, Vec<_>) =
-        fields.into_iter().partition(|(name, _)| name == QUESTION);
-    let (_, question) = questions.into_iter().next()?;
-    let page = Page::new(Section::Outside, "Are you sure?").fixed(html! {
-        h1 { "Are you sure?" }
-        p { (question) }
-        form .actions method="post" action=(path) {
-            @for (name, value) in &rest { input type="hidden" name=(name) value=(value); }
-            a .button href=(back_url) { "Cancel" }
-            button .main { "Continue" }
-        }
-    });
-    Some(page)
+/// The page that asks for confirmation, if the form has a question.
+fn question_page(sent: &SentForm<'_>) -> Option<Page> {
+    let (_, question) = sent.fields.iter().find(|(name, _)| name == QUESTION)?;
+    let content = html! { p { (question) } };
+    Some(sent.confirmation_page(
+        "Are you sure?",
+        &content,
+        &html! { button .main { "Continue" } },
+    ))
+}
+
+/// The page with the effects of a change that has not been made.
+fn review_page(sent: &SentForm<'_>, comparison: &[Difference]) -> Page {
+    if comparison.is_empty() {
+        return sent.confirmation_page("Nothing would change", &html! {}, &html! {});
+    }
+    let content = html! {
+        @if sent.fields.iter().any(|(name, _)| name == CONFIRMS) { p { "The application has changed since you confirmed this." } }
+        (effects(comparison))
+    };
+    sent.confirmation_page(
+        "Review this change",
+        &content,
+        &confirm_button(comparison, "Apply"),
+    )
+}
+
+/// A form as the browser has sent it.
+struct SentForm<'a> {
+    fields: Vec<(String, String)>,
+    path: &'a str,
+    back_url: &'a str,
+}
+
+impl SentForm<'_> {
+    /// A page whose button sends the same fields again, without the question. The script shows it in a dialog.
+    fn confirmation_page(&self, title: &str, content: &Markup, button: &Markup) -> Page {
+        let fields = self
+            .fields
+            .iter()
+            .filter(|(name, _)| name != QUESTION && name != CONFIRMS);
+        Page::new(Section::Outside, title).fixed(html! {
+            section .card data-review {
+                h1 { (title) }
+                (content)
+                form .actions method="post" action=(self.path) {
+                    @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+                    a .button href=(self.back_url) data-close { "Cancel" }
+                    (button)
+                }
+            }
+        })
+    }
 }
 
 /// Processes a form, and redirects or shows the result.
@@ -82,23 +120,37 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
     handler: Erased<P, Bytes, FormResponse>,
 ) -> MethodRouter<Arc<Console>> {
     post(
-        move |visitor: Visitor,
+        move |mut visitor: Visitor,
               headers: HeaderMap,
               params: PageParameters<P, NoQuery>,
               request: Request| async move {
-            let back_url = referer_path(&headers);
-            let path = request.uri().path().to_owned();
-            let fields = fields_of(request).await;
-            let question = fields.as_ref().ok();
-            let question = question.and_then(|fields| confirmation_page(fields, &path, &back_url));
-            if let Some(page) = question {
-                let rights = visitor.rights().await.ok();
-                return Html(page.render(rights.as_ref()).into_string()).into_response();
-            }
-            let result = match fields {
-                Ok(fields) => handler(visitor.clone(), params.names, fields).await,
-                Err(refusal) => Err(refusal),
+            let (back_url, path) = (referer_path(&headers), request.uri().path().to_owned());
+            let body = fields_of(request).await;
+            let bytes = body.as_deref().unwrap_or_default();
+            visitor.consent = read_fields(bytes).unwrap_or_default();
+            let sent = SentForm {
+                fields: read_fields(bytes).unwrap_or_default(),
+                path: &path,
+                back_url: &back_url,
             };
+            let result = match (body, question_page(&sent)) {
+                (Ok(_), Some(page)) => Ok(FormResponse::Show(Box::new(page))),
+                (Ok(body), None) => {
+                    handler(
+                        visitor.clone(),
+                        params.names,
+                        without_consent(&sent).unwrap_or(body),
+                    )
+                    .await
+                }
+                (Err(refusal), _) => Err(refusal),
+            };
+            let result = result.or_else(|refusal| match &refusal.1 {
+                Some(comparison) => {
+                    Ok(FormResponse::Show(Box::new(review_page(&sent, comparison))))
+                }
+                None => Err(refusal),
+            });
             match result {
                 Ok(FormResponse::Go(path)) => Redirect::to(&path).into_response(),
                 Ok(FormResponse::Show(page)) => {
@@ -119,6 +171,17 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
             }
         },
     )
+}
+
+/// The fields for the handler, whose type may refuse others; none if there is nothing to remove.
+fn without_consent(sent: &SentForm<'_>) -> Option<Bytes> {
+    let own = sent
+        .fields
+        .iter()
+        .filter(|(name, _)| name != CONFIRMS && name != "review");
+    let own: Vec<_> = own.collect();
+    (own.len() < sent.fields.len())
+        .then(|| serde_urlencoded::to_string(own).ok().map(Bytes::from))?
 }
 
 /// Reads the fields of a form.

@@ -1,32 +1,34 @@
-//! The cluster's comparison of a change, shown before the change is made.
+//! The cluster's comparison of a change, in the words of `pm`.
 
-use std::collections::BTreeMap;
-
-use common::api::comparison::Difference;
+use common::api::comparison::{Difference, comparison_id};
 use maud::{Markup, html};
 
-use crate::page::sentence;
+use super::sentence;
 
-/// The field that marks a form whose comparison the user has seen.
-pub(super) const CONFIRMED: &str = "confirmed";
+/// The field with the ID of the comparison that the visitor has confirmed.
+pub(super) const CONFIRMS: &str = "confirms";
 
-/// Lists the differences, with a button that sends the fields to `path` again.
-pub(super) fn review(
-    comparison: &[Difference],
-    path: &str,
-    fields: &BTreeMap<String, String>,
-) -> Markup {
+/// A hidden field that makes a form show its comparison even without a warning.
+pub(crate) fn always_reviewed() -> Markup {
+    html! { input type="hidden" name="review" value="yes"; }
+}
+
+/// The effects, with the warnings first.
+pub(crate) fn effects(comparison: &[Difference]) -> Markup {
+    let (warnings, others): (Vec<_>, Vec<_>) =
+        comparison.iter().partition(|effect| effect.needs_consent());
     html! {
-        section .card .review {
-            @if comparison.is_empty() { h2 { "Nothing would change" } } @else {
-                h2 { "These changes are not applied yet" }
-                ul { @for one in comparison { li .odd[one.risk.is_some()] { (sentence(&one.text)) } } }
-                form method="post" action=(path) {
-                    @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-                    input type="hidden" name=(CONFIRMED) value="yes";
-                    button .main { "Apply" }
-                }
-            }
+        @for effect in warnings { p .note { b { "Warning: " } (sentence(&effect.text)) } }
+        @if !others.is_empty() { ul .effects { @for effect in others { li { (sentence(&effect.text)) } } } }
+    }
+}
+
+/// The button that confirms these effects, as the last part of a form.
+pub(crate) fn confirm_button(comparison: &[Difference], label: &str) -> Markup {
+    let has_warning = comparison.iter().any(Difference::needs_consent);
+    html! {
+        button .main .danger[has_warning] name=(CONFIRMS) value=(comparison_id(comparison)) {
+            (label) @if has_warning { " anyway" }
         }
     }
 }

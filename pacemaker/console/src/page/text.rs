@@ -1,25 +1,96 @@
 //! Messages of the API, as text for a page.
 
+use common::id::ApplicationId;
 use maud::{Markup, html};
 
 use crate::labels::{capitalized, changed_variables};
 
+/// The verbs of `pm`, each with the place in the console that does the same, and its path below the application's.
+const CONTROLS: [(&str, &str, &str); 10] = [
+    ("env", "Variables", "/variables"),
+    ("service", "Data", "/data"),
+    ("set keep", "Settings", "/configuration"),
+    ("domain", "Domains", "/domains"),
+    ("access maintenance", "Access", "/access"),
+    ("cron", "Crons", "/crons"),
+    ("logs", "Logs", "/logs"),
+    ("run", "Terminal", "/terminal"),
+    ("status why scale start", "Overview", ""),
+    ("rollback release", "Deployments", "/deployments"),
+];
+
 /// Formats an error of the API as a sentence: it starts in lower case, and has names in backticks.
 pub(crate) fn sentence(text: &str) -> Markup {
+    with_code(text, |_| None)
+}
+
+/// The same for advice, in which controls replace the commands of `pm`. With an application, they are links.
+pub(crate) fn advice(text: &str, application: Option<ApplicationId>) -> Markup {
+    with_code(text, |command| {
+        let (label, path) = control(command)?;
+        Some(
+            html! { @if let Some(id) = application { a href={ "/apps/" (id) (path) } { (label) } } @else { b { (label) } } },
+        )
+    })
+}
+
+/// The label and the path of the control for the first command in a text.
+pub(crate) fn control_in(text: &str) -> Option<(String, String)> {
+    text.split('`').skip(1).step_by(2).find_map(control)
+}
+
+fn control(command: &str) -> Option<(String, String)> {
+    let mut words = command.strip_prefix("pm ")?.split(' ');
+    let verb = words.next()?;
+    let (_, label, path) = CONTROLS
+        .iter()
+        .find(|(verbs, ..)| verbs.split(' ').any(|own| own == verb))?;
+    // The rest is the next verb and the application, and then what the user must enter.
+    let values: Vec<&str> = match verb {
+        "env" => words
+            .skip(2)
+            .take_while(|word| !word.starts_with('-'))
+            .collect(),
+        "keep" | "set" | "scale" => words
+            .skip(1)
+            .take_while(|word| !word.starts_with('-'))
+            .collect(),
+        "run" => words.skip_while(|word| *word != "--").skip(1).collect(),
+        _ => Vec::new(),
+    };
+    let name = values
+        .first()
+        .filter(|_| verb == "env")
+        .map(|name| [("name", name.split('=').next())]);
+    let query = name.and_then(|name| serde_urlencoded::to_string(name).ok());
+    let path = query.map_or_else(|| (*path).to_owned(), |query| format!("{path}?{query}"));
+    let label = if values.is_empty() {
+        (*label).to_owned()
+    } else {
+        format!("{label} ({})", values.join(" "))
+    };
+    Some((label, path))
+}
+
+/// Formats a sentence, and each part in backticks as code, unless `replace` has something else for it.
+fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
     let mut sentence = capitalized(text);
     if sentence.ends_with(|last: char| last.is_alphanumeric() || matches!(last, '`' | ')')) {
         sentence.push('.');
     }
-    let mut parts = sentence.split('`');
-    html! {
-        (parts.next().unwrap_or_default())
-        @while let Some(name) = parts.next() {
-            @match parts.next() {
-                Some(after) => { code { (name) } (after) },
-                None => { "`" (name) },
-            }
-        }
+    let (mut rest, mut parts) = (sentence.as_str(), Vec::new());
+    while let Some((before, (name, after))) = rest
+        .split_once('`')
+        .and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
+    {
+        parts.push(match (replace(name), before.strip_suffix("run ").or_else(|| before.strip_suffix("Run "))) {
+            (Some(control), Some(start)) => html! { (start) @if before.ends_with("Run ") { "Use " } @else { "use " } (control) },
+            (Some(control), None) => html! { (before) (control) },
+            (None, _) => html! { (before) code { (name) } },
+        });
+        rest = after;
     }
+    html! { @for part in parts { (part) } (rest) }
 }
 
 /// Says why the value of a field was not accepted. The script puts this below that field, and keeps the input.
@@ -46,6 +117,16 @@ pub(crate) fn folded(text: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn advice_names_controls_where_the_console_has_them() {
+        let text = "it needs a key: run `pm env set shop A B --workspace x`, or `pm init`";
+
+        assert_eq!(
+            advice(text, Some(ApplicationId(7))).into_string(),
+            r#"It needs a key: use <a href="/apps/7/variables?name=A">Variables (A B)</a>, or <code>pm init</code>."#
+        );
+    }
 
     #[test]
     fn api_messages_are_rendered_as_sentences_with_code_spans() {

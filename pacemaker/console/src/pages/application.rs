@@ -7,35 +7,42 @@ mod alerts;
 mod configuration;
 mod crons;
 mod data;
+mod deployments;
 mod domains;
 mod export;
 mod files;
+mod job;
+mod log_drains;
 mod logs;
 mod more;
 mod overview;
 mod parts;
 mod previews;
-mod releases;
 mod repository;
-mod review;
+mod run;
 mod services;
-mod settings;
 mod standby;
 mod terminal;
 mod timeline;
+mod variables;
 
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::Path;
+use axum::response::Redirect;
+use axum::routing::{MethodRouter, get};
 use common::api::applications::VIEW;
-use common::api::{ApplicationView, JobStarted, NoQuery};
+use common::api::{ApplicationView, JobStarted, NoQuery, VersionState};
 use common::id::ApplicationId;
-use common::rights::UserRole;
+use common::rights::UserRole::{self, Developer, Viewer};
 use maud::{Markup, html};
 
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{app_status, state};
+use crate::fields::{action, menu};
+use crate::icons::release_icon;
+use crate::labels::{app_status, current, state};
 use crate::page::{FormResponse, Page, Section, redirect, tabs};
 use crate::rights::Rights;
 
@@ -43,8 +50,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     [
         overview::routes(),
         logs::routes(),
-        releases::routes(),
-        settings::routes(),
+        deployments::routes(),
+        job::routes(),
+        log_drains::routes(),
+        variables::routes(),
         services::routes(),
         domains::routes(),
         crons::routes(),
@@ -61,49 +70,38 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     .fold(Router::new(), Router::merge)
 }
 
-/// The tabs: path below that of the application, and label.
-pub(super) const TABS: [(&str, &str); 12] = [
-    ("", "Overview"),
-    ("/logs", "Logs"),
-    ("/releases", "Releases"),
-    ("/settings", "Settings"),
-    ("/configuration", "Configuration"),
-    ("/access", "Access"),
-    ("/services", "Services"),
-    ("/domains", "Domains"),
-    ("/crons", "Crons"),
-    ("/repository", "Repository"),
-    ("/terminal", "Terminal"),
-    ("/more", "More"),
+/// A page that a menu leads to: its path below that of the application, its label, the role that has something to do
+/// there, and the part of the manual that explains it.
+type Tab = (&'static str, &'static str, UserRole, &'static str);
+
+/// The tabs before Settings.
+#[rustfmt::skip]
+pub(super) const TABS: [Tab; 6] = [
+    ("", "Overview", Viewer, "start/console.md#problems"),
+    ("/deployments", "Deployments", Viewer, "applications/releases.md"),
+    ("/logs", "Logs", Viewer, "applications/logs.md"),
+    ("/variables", "Variables", Developer, "applications/settings.md"),
+    ("/data", "Data", Viewer, "data/services.md"),
+    ("/terminal", "Terminal", Developer, "start/console.md#the-terminal"),
 ];
 
-/// The tabs that have nothing for a viewer.
-const DEVELOPER_TABS: [&str; 6] = [
-    "/settings",
-    "/configuration",
-    "/access",
-    "/repository",
-    "/terminal",
-    "/more",
+/// The pages of the tab Settings.
+#[rustfmt::skip]
+pub(super) const SETTINGS: [Tab; 7] = [
+    ("/configuration", "Processes", Developer, "start/console.md#changing-an-application"),
+    ("/domains", "Domains", Viewer, "applications/domains.md#domains"),
+    ("/access", "Access", Developer, "applications/routing.md"),
+    ("/crons", "Crons", Viewer, "applications/crons.md"),
+    ("/repository", "Repository", Developer, "applications/repositories.md#from-a-forge"),
+    ("/log-drains", "Log drains", Developer, "applications/logs.md"),
+    ("/more", "Publish and delete", Developer, "start/console.md#pages"),
 ];
 
-/// The part of the manual that explains a tab.
-pub(super) fn manual_of(tab: &str) -> &'static str {
-    match tab {
-        "" => "start/console.md#problems",
-        "/logs" => "applications/logs.md",
-        "/releases" => "applications/releases.md",
-        "/settings" => "applications/settings.md",
-        "/configuration" => "start/console.md#changing-an-application",
-        "/access" => "applications/routing.md",
-        "/terminal" => "start/console.md#the-terminal",
-        "/services" => "data/services.md",
-        "/domains" => "applications/domains.md#domains",
-        "/crons" => "applications/crons.md",
-        "/repository" => "applications/repositories.md#from-a-forge",
-        "/more" => "applications/settings.md#running-a-command",
-        _ => "start/console.md#pages",
-    }
+/// Leads from an earlier address of a tab to its present one.
+fn moved_to(tab: &'static str) -> MethodRouter<Arc<Console>> {
+    get(
+        move |Path(id): Path<ApplicationId>| async move { Redirect::to(&format!("/apps/{id}{tab}")) },
+    )
 }
 
 /// An application, and the visitor's rights.
@@ -127,7 +125,7 @@ impl ApplicationPage {
 
     /// True if the visitor may deploy, restart and change settings.
     fn may_change(&self) -> bool {
-        self.may(UserRole::Developer)
+        self.may(Developer)
     }
 
     /// The path of a page or form of the application.
@@ -137,34 +135,77 @@ impl ApplicationPage {
 
     /// A page of the application, with heading and tabs.
     fn page(&self, tab: &str) -> Page {
-        let name = TABS.iter().find(|(path, _)| *path == tab);
-        let name = name.map_or("", |(_, name)| name);
-        let title = format!("{name} · {}", self.view.name);
-        Page::new(Section::Applications, title)
-            .with_manual(manual_of(tab))
-            .live("head", self.head(tab))
+        let found = TABS.iter().chain(&SETTINGS).find(|(path, ..)| *path == tab);
+        self.titled_page(tab, found.map_or("", |(_, label, ..)| label))
     }
 
-    fn head(&self, tab: &str) -> Markup {
+    /// The same for a page below a tab.
+    fn titled_page(&self, tab: &str, title: &str) -> Page {
+        let found = TABS.iter().chain(&SETTINGS).find(|(path, ..)| *path == tab);
+        let links = |all: &[Tab]| {
+            let shown = all.iter().filter(|(_, _, role, _)| self.may(*role));
+            Vec::from_iter(shown.map(|(path, label, ..)| (self.path(path), *label)))
+        };
+        let (mut main, settings) = (links(&TABS), links(&SETTINGS));
+        let first_setting = settings
+            .first()
+            .map(|(path, _)| path.clone())
+            .unwrap_or_default();
+        let is_setting = SETTINGS.iter().any(|(path, ..)| *path == tab);
+        let current = if is_setting {
+            first_setting.clone()
+        } else {
+            self.path(tab)
+        };
+        main.push((first_setting, "Settings"));
+        Page::new(
+            Section::Applications,
+            format!("{title} · {}", self.view.name),
+        )
+        .with_manual(found.unwrap_or(&TABS[0]).3)
+        .live(
+            "head",
+            html! {
+                (self.head())
+                (tabs("Application", main, &current))
+                @if is_setting { div .sections { (tabs("Settings", settings, &self.path(tab))) } }
+            },
+        )
+    }
+
+    fn head(&self) -> Markup {
         let view = &self.view;
         let (tone, words) = app_status(view);
-        let shown = TABS
-            .into_iter()
-            .filter(|(path, _)| self.may_change() || !DEVELOPER_TABS.contains(path));
+        let rare = html! {
+            @if view.current.is_some() && view.stopped.is_none() {
+                (action(&self.path("/restart"), "Restart", "", &[]))
+                (action(&self.path("/stop"), "Stop", &format!("Stop all instances and crons of {}? It keeps its data.", view.name), &[]))
+            }
+        };
+        // A first release that was built can start again with other settings.
+        let can_retry = view.current.is_none()
+            && view.job.is_none()
+            && view
+                .versions
+                .first()
+                .is_some_and(|newest| newest.state != VersionState::New);
         html! {
             div .head {
+                span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
                 h1 { (view.name) }
                 (state(tone, &words))
                 @if let Some(job) = view.job { a href={ "/jobs/" (job) } { "View progress" } }
                 span .space {}
                 div .actions {
                     @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }
-                    @if self.may_change() && view.current.is_some() {
-                        form method="post" action=(self.path("/restart")) { button { "Restart" } }
+                    @if self.may_change() {
+                        @if view.stopped.is_some() { form method="post" action=(self.path("/start")) { button { "Start" } } }
+                        @if can_retry { form method="post" action=(self.path("/restart")) { button { "Try again" } } }
+                        a .button .main href=(self.path("/deploy")) { "Deploy" }
+                        (menu(&view.name, &rare))
                     }
                 }
             }
-            (tabs("Application", shown.map(|(path, name)| (self.path(path), name)), &self.path(tab)))
         }
     }
 }

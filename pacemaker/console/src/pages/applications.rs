@@ -1,5 +1,6 @@
 //! The list of applications.
 
+use crate::icons::{icon, release_icon};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -198,7 +199,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
         }
     };
     html! {
-        table .rows .dense {
+        table .rows .roomy {
             thead { tr {
                 (header(SortColumn::Name, "Application")) (header(SortColumn::State, "State"))
                 (header(SortColumn::Requests, "Requests")) (header(SortColumn::Memory, "Memory"))
@@ -209,9 +210,10 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
                 @let memory = row.points.last().filter(|point| is_measured(point));
                 tr data-text={ (view.name) " " (view.workspace) } {
                     th scope="row" {
-                        a .row href={ "/apps/" (view.id) } { (view.name) }
-                        @if has_workspaces { " " small { (view.workspace) } }
-                        @if let Some(url) = view.urls.first() { " " small .wide { (url.split('/').nth(2).unwrap_or(url)) } }
+                        span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
+                            a .row href={ "/apps/" (view.id) } { (view.name) }
+                        @if has_workspaces { " " span .tag { (view.workspace) } }
+                        @if let Some(url) = view.urls.first() { small .wide { (url.split('/').nth(2).unwrap_or(url)) } }
                     }
                     td {
                         @if view.current.is_some() || !row.has_failed_deployment { (state(*tone, words)) " " }
@@ -229,7 +231,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
 fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
     let known = |point: &Point| has_request_count(point, silent).then_some(point.requests);
     let Some(newest) = points.last().and_then(known) else {
-        return html! { small { "no figures" } };
+        return html! { small { "–" } };
     };
     html! {
         (sparkline(&points.iter().map(known).collect::<Vec<_>>(), "Requests in the last half hour"))
@@ -247,8 +249,8 @@ fn version(view: &ApplicationView) -> Markup {
         .filter(|_| version.repeats.is_none());
     let by = committer.map(|revision| revision.author.as_str());
     html! {
-        span title=[version.revision.as_ref()] { (version.number) " · " (time(version.created)) }
-        @if let Some(by) = by.or_else(|| version.by.as_deref().map(author)) { " " small { "by " (by) } }
+        span title=[version.revision.as_ref()] { "Release " (version.number) }
+        small { (time(version.created)) @if let Some(by) = by.or_else(|| version.by.as_deref().map(author)) { " by " (by) } }
     }
 }
 
@@ -256,10 +258,9 @@ fn empty_state(may_deploy: bool) -> Markup {
     html! {
         div .empty {
             @if may_deploy {
+                (icon("image"))
                 h2 { "Deploy your first application" }
                 p { a href="/new/catalog" { "Install a ready one" } ", " a href="/new/archive" { "upload your project" } ", or " a href="/new/repository" { "deploy a repository" } "." }
-                p { "Or run this in your project's directory:" }
-                pre { "pm deploy" }
             } @else {
                 p { "You do not have access to any applications yet. An administrator can grant it under " b { "Users" } "." }
             }

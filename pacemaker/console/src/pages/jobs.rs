@@ -1,4 +1,4 @@
-//! A deployment or another job: its steps and output, live.
+//! The words for jobs, their steps and their output. `application/job.rs` has their page.
 
 use std::sync::Arc;
 
@@ -6,26 +6,23 @@ use axum::Router;
 use axum::extract::{Path, Query};
 use axum::response::Response;
 use axum::routing::get;
-use common::api::applications::VIEW;
-use common::api::jobs::{self, ABORT};
-use common::api::{ApplicationView, NoQuery, WatchQuery};
+use common::api::jobs::ABORT;
+use common::api::{ApplicationView, NoQuery};
 use common::id::JobId;
 use common::job::{Job, JobFailure, JobKind, JobState, Step, StepName};
-use common::rights::UserRole;
 use http::HeaderMap;
 use maud::{Markup, html};
 
 use crate::Console;
-use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::api_calls::{PageResult, Visitor};
 use crate::follow::{self, Resume};
-use crate::labels::{Tone, author, capitalized, changed_variables, pluralize, state, time};
-use crate::output::{Lines, last_lines, viewer};
-use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect, sentence};
+use crate::labels::{Tone, capitalized, changed_variables, pluralize, state};
+use crate::output::Lines;
+use crate::page::{FormResponse, form, redirect};
 use crate::tails::Log;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/jobs/{job}", page(show))
         .route("/jobs/{job}/abort", form(abort))
         .route("/jobs/{job}/output", get(output))
 }
@@ -33,62 +30,9 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 /// The output that the page starts with, in bytes; the rest follows as events.
 const OUTPUT_SHOWN: usize = 1024 * 1024;
 
-async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
-    let query = WatchQuery::at_once();
-    let view = visitor.watch(&jobs::VIEW, id, query).await?;
-    let view = view.ok_or_else(|| {
-        Refusal::new(
-            http::StatusCode::NOT_FOUND,
-            "Job not found.",
-            "Only the most recent jobs are kept.",
-        )
-    })?;
-    let job = &view.job;
-    let application = visitor.get(&VIEW, job.application, &NoQuery {});
-    let (application, rights) = tokio::join!(application, visitor.rights());
-    let (application, rights) = (application.ok(), rights?);
-    let may_abort = application
-        .as_ref()
-        .is_some_and(|view| rights.in_application(UserRole::Developer, view));
-    let title = title(job, application.as_ref());
-    let name = application.map_or_else(|| "a deleted application".to_owned(), |view| view.name);
-    let (lines, offset) = first_output(&visitor, id).await;
-    let is_finished = job.state.is_final();
-    let url = format!("/jobs/{id}/output?from={offset}");
-    let empty = if is_finished {
-        "No output."
-    } else {
-        "No output yet."
-    };
-    Ok(Page::new(Section::Applications, format!("{title} · {name}"))
-        .live("job", html! {
-            div .head {
-                h1 { (title) " · " a href={ "/apps/" (job.application) } { (name) } }
-                (job_state(job))
-                span .space {}
-                @if !is_finished && may_abort {
-                    form method="post" action={ "/jobs/" (id) "/abort" } {
-                        (confirmation("Abort this job? What it started is undone, except for changes made by commands."))
-                        button { "Abort" }
-                    }
-                }
-            }
-            p .hint { "Started" @if let Some(by) = &job.by { " by " (author(by)) } " " (time(job.created)) }
-            @if let Some(failure) = &job.failure { (why(job, failure)) }
-            @if job.state == JobState::Succeeded && job.kind != JobKind::Run && !job.kind.is_about_data() && !view.urls.is_empty() {
-                p { "Available at " @for url in &view.urls { a href=(url) rel="noreferrer" { (url) } " " } }
-            }
-            (phases(job))
-        })
-        .fixed(html! {
-            h2 { "Output" }
-            (viewer(&lines, Some(&url), empty))
-        }))
-}
-
 /// The output so far, and the offset at which it continues. Updates of an open page leave it out, because another
 /// stream has it.
-async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, u64) {
+pub(super) async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, u64) {
     let mut lines = Lines::default();
     let mut rendered = Vec::new();
     let mut offset = 0;
@@ -110,17 +54,6 @@ async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, u64) {
     (rendered, offset.saturating_sub(lines.waiting()))
 }
 
-fn why(job: &Job, failure: &JobFailure) -> Markup {
-    html! {
-        section .trouble {
-            h2 { (sentence(&failure.message)) }
-            p { (sentence(job.describe_leftovers())) }
-            (last_lines(&failure.output_tail))
-            @if failure.instance.is_some() { a .button href={ "/apps/" (job.application) "/logs" } { "View logs" } }
-        }
-    }
-}
-
 /// The phase that a step belongs to. Users do not need to know the scheduler's steps.
 const fn phase(kind: JobKind, step: StepName) -> &'static str {
     match (kind, step) {
@@ -140,7 +73,8 @@ const fn phase(kind: JobKind, step: StepName) -> &'static str {
     }
 }
 
-fn phases(job: &Job) -> Markup {
+/// The phases with their times. The script counts up that of the current one.
+pub(super) fn phases(job: &Job) -> Markup {
     // Without this step, the instances only start during the switch.
     let has_start = job.steps.iter().any(|step| step.name == StepName::Start);
     let name = |step: &Step| match phase(job.kind, step.name) {
@@ -157,10 +91,11 @@ fn phases(job: &Job) -> Markup {
             };
             @let started = steps.first().and_then(|step| step.started);
             @let ended = unfinished.or_else(|| steps.last()).and_then(|step| step.ended);
-            li .(tone.class()) {
+            li .(tone.class()) aria-current=[(tone == Tone::Busy).then_some("step")] {
                 span .name { (steps.first().map_or("", name)) }
                 span .unseen { (label) }
                 @if let Some((started, ended)) = started.zip(ended) { small { (ended.since(started).rounded()) } }
+                    @else if let Some(started) = started { small data-since=(started.0) {} }
             }
         } }
     }
@@ -183,7 +118,7 @@ pub(super) const fn tone_of(job: JobState) -> (Tone, &'static str) {
         JobState::Running => (Tone::Busy, "Running"),
         JobState::Succeeded => (Tone::Good, "Done"),
         JobState::Failed => (Tone::Bad, "Failed"),
-        JobState::Aborted => (Tone::Odd, "Aborted"),
+        JobState::Aborted => (Tone::Off, "Canceled"),
     }
 }
 

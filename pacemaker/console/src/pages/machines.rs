@@ -17,7 +17,7 @@ use common::time::{Span, Timestamp};
 use maud::{Markup, html};
 
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, TimeAxis, fitted, graph, sparkline};
+use crate::graph::{Line, TimeAxis, Unit, fitted, graph, sparkline};
 use crate::labels::{Tone, capitalized, milli, state, time, variant_label};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect, sentence};
 use crate::{Console, problems};
@@ -194,9 +194,9 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
     };
     html! {
         div .graphs {
-            (graph("CPU", &axis, &line(|point| point.cpu_milli), milli))
-            (graph("Memory", &axis, &line(|point| point.cpu_milli.and(Some(point.memory))), |bytes| ByteSize(bytes).to_string()))
-            (graph("Free disk", &axis, &line(|point| point.cpu_milli.and(Some(point.disk_free))), |bytes| ByteSize(bytes).to_string()))
+            (graph("CPU", &axis, &line(|point| point.cpu_milli), Unit::decimal(milli)))
+            (graph("Memory", &axis, &line(|point| point.cpu_milli.and(Some(point.memory))), Unit::BYTES))
+            (graph("Free disk", &axis, &line(|point| point.cpu_milli.and(Some(point.disk_free))), Unit::BYTES))
         }
     }
 }

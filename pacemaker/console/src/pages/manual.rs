@@ -117,7 +117,7 @@ fn anchor(events: &[Event<'_>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pages::application::{TABS, manual_of};
+    use crate::pages::application::{SETTINGS, TABS};
 
     const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -156,7 +156,7 @@ mod tests {
             Manual,
             Outside,
         ];
-        let tab_links = TABS.map(|(tab, _)| manual_of(tab));
+        let tab_links = TABS.into_iter().chain(SETTINGS).map(|(.., link)| link);
 
         for link in sections.map(Section::manual).into_iter().chain(tab_links) {
             check("docs/", link);

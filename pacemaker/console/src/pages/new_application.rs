@@ -2,9 +2,10 @@
 //! template.
 //!
 //! This file has the forms. Each runs `pm`, which recognizes the project: first as a dry run for the plan, and then with
-//! the corrections. `deploy` has the commands, and `repository` what is special about repositories.
+//! the corrections. `deploy` has the commands, `plan` draws the plan, and `repository` what is special about repositories.
 
 mod deploy;
+pub(super) mod plan;
 pub(super) mod repository;
 
 use std::sync::Arc;
@@ -12,7 +13,6 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::post;
 use common::api::{ApplicationView, InstanceTypeView, NoQuery, VersionView, workspaces};
-use common::manifest::service::KINDS;
 use common::rights::UserRole;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -22,6 +22,8 @@ use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::commands::{Step, collect, command_form};
 use crate::fields::field;
+use crate::icons::icon;
+use crate::labels::capitalized;
 use crate::page::{Page, Section, page, tabs};
 
 /// The pages for each source, with their labels.
@@ -33,6 +35,8 @@ const SOURCES: [(&str, &str); 6] = [
     ("/new/archive", "Archive"),
     ("/new/template", "Template"),
 ];
+/// The heading of the usual form for an existing application.
+const NEW_CODE: &str = "New code";
 /// The beginning of the fields that answer a recipe's questions.
 const ANSWER: &str = "answer.";
 
@@ -60,6 +64,8 @@ enum Source {
 #[derive(Deserialize)]
 struct Recipe {
     name: String,
+    #[serde(default)]
+    title: String,
     version: String,
     description: String,
     questions: Vec<Question>,
@@ -112,15 +118,16 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
         path,
         &html! {
             (own)
-            @if query.has("update") { (target(name, query.get("workspace"))) } @else {
+            @if query.has("update") { (target(name, query.get("workspace"), true)) } @else {
                 (field("Application name", "application").value(name).placeholder("shop").required())
                 (field("Workspace", "workspace").value(query.get("workspace")).choice(workspaces))
-                @if source != Source::Catalog { (corrections(source)) }
             }
             @if source == Source::Repository { (repository::rare_fields(&query)) }
             div .actions {
-                button name="plan" value="yes" { "Show the plan" }
-                button .main { @if source == Source::Catalog { "Install" } @else { "Deploy" } }
+                @if source == Source::Catalog { button .main { "Install" } }
+                // The plan would need the stored credentials typed in.
+                @else if query.has("update") { button .main { "Deploy" } }
+                @else { button .main name="plan" value="yes" { "Show the plan" } }
             }
         },
     )))
@@ -170,8 +177,12 @@ fn catalog(recipes: &[Recipe]) -> Markup {
     html! {
         div .tiles { @for recipe in recipes {
             a .card href={ "?recipe=" (recipe.name) } {
-                b { (recipe.name) } " " span .hint { (recipe.version) } small { (recipe.description) }
-                @for warning in &recipe.warnings { small { b { (warning) "." } } }
+                span .symbol { (icon(&recipe.name)) }
+                    div {
+                        b { (recipe.title) } " " span .hint { (recipe.version) }
+                        small { (recipe.description) }
+                        @for warning in &recipe.warnings { small .odd { (capitalized(warning)) "." } }
+                    }
             }
         } }
     }
@@ -179,8 +190,11 @@ fn catalog(recipes: &[Recipe]) -> Markup {
 
 fn questions(recipe: &Recipe) -> Markup {
     html! {
-        p .whole { b { (recipe.name) " " (recipe.version) } ": " (recipe.description) ". Passwords are generated, and shown once at the end." }
-        @for warning in &recipe.warnings { p .whole .trouble { (warning) "." } }
+        div .head .whole {
+            span .symbol { (icon(&recipe.name)) }
+            div { h2 { (recipe.title) " " span .hint { (recipe.version) } } div .hint { (recipe.description) ". Its password is generated." } }
+        }
+        @for warning in &recipe.warnings { p .whole .note { (capitalized(warning)) "." } }
         input type="hidden" name="recipe" value=(recipe.name);
         @for question in recipe.questions.iter().filter(|one| !one.is_password) {
             (field(&question.prompt, &format!("{ANSWER}{}", question.name)).value(question.default.as_deref().unwrap_or_default()).required())
@@ -188,61 +202,45 @@ fn questions(recipe: &Recipe) -> Markup {
     }
 }
 
-/// The fields for what the plan lacks, or has wrong.
-fn corrections(source: Source) -> Markup {
-    let databases = KINDS
-        .iter()
-        .filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
-    html! {
-        div .whole { h2 { "Corrections" } small { "Optional. The plan shows what the project's own files say; these fields override or complete it." } }
-        // The services of a compose file have their own names, commands and ports.
-        @if source != Source::Compose {
-            (field("Start command", "command").placeholder("As in the plan").hint("Of the type web. %(port)d is its port."))
-            (field("Port", "port").placeholder("As in the plan"))
-        }
-        (field("Database", "database").choice([("", "What the project needs")].into_iter().chain(databases)))
-        div .whole { (field("Variables", "variables").lines(3).placeholder("NAME=value").hint("One per line. They are stored as secrets.")) }
-    }
-}
-
 /// The form that deploys new code to an application, from the same kind of source as its current release.
-pub(super) fn update_form(view: &ApplicationView, release: &VersionView) -> Markup {
-    let types = &release.instance_types;
-    let is_pulled = |one: &InstanceTypeView| {
-        one.image
+pub(super) fn update_form(view: &ApplicationView, release: Option<&VersionView>) -> Markup {
+    let types = release.map_or(&[][..], |release| &release.instance_types);
+    let recipe = release.and_then(|release| release.recipe.as_ref());
+    let is_pulled = |spec: &InstanceTypeView| {
+        spec.image
             .as_ref()
             .is_some_and(|image| image.contains("sha256:"))
     };
-    let source = match &release.recipe {
+    let source = match recipe {
         Some(_) => Source::Catalog,
-        None if !types.iter().all(is_pulled) => Source::Archive,
-        None if types.iter().any(|one| one.interpolates) => Source::Compose,
+        None if types.is_empty() || !types.iter().all(is_pulled) => Source::Archive,
+        None if types.iter().any(|spec| spec.interpolates) => Source::Compose,
         None => Source::Image,
     };
-    let form = |source| {
+    let form = |source, title: &str| {
         let (path, fields) = source_fields(source, &FormValues::default());
-        command_form(
-            path,
-            &html! {
-                (target(&view.name, view.workspace.as_str()))
-                @if let Some(recipe) = &release.recipe {
-                    input type="hidden" name="recipe" value=(recipe.name);
-                    p .whole { "This is " (recipe.name) " " (recipe.version) ". If the catalog has a newer version, the cluster backs up the data and installs it." }
-                }
-                (fields)
-                // The plan has the warnings that `pm` would ask about.
-                div .actions { button name="plan" value="yes" { "Show the plan" } button .main data-after-plan hidden { "Deploy" } }
-            },
-        )
+        let content = html! {
+            (target(&view.name, view.workspace.as_str(), view.current.is_some()))
+            @if let Some(recipe) = recipe {
+                input type="hidden" name="recipe" value=(recipe.name);
+                p .whole .hint { "This is " (recipe.name) " " (recipe.version) ". If the catalog has a newer version, the cluster backs up the data and installs it." }
+            }
+            (fields)
+            div .actions { button .main[title == NEW_CODE] name="plan" value="yes" { "Show the plan" } }
+        };
+        html! { section .card { h2 { (title) } (command_form(path, &content)) } }
     };
-    // Their manifest or compose file may have come with other files.
-    html! { (form(source)) @if matches!(source, Source::Image | Source::Compose) { (form(Source::Archive)) } }
+    html! {
+        (form(source, NEW_CODE))
+        // Their manifest or compose file may have come with other files.
+        @if matches!(source, Source::Image | Source::Compose) { (form(Source::Archive, "The whole project")) }
+    }
 }
 
 /// The fields that name the existing application that a form changes.
-fn target(name: &str, workspace: &str) -> Markup {
+fn target(name: &str, workspace: &str, has_run: bool) -> Markup {
     html! {
-        @for (field, value) in [("update", "yes"), ("application", name), ("workspace", workspace)] {
+        @for (field, value) in [("update", if has_run { "yes" } else { "" }), ("application", name), ("workspace", workspace)] {
             input type="hidden" name=(field) value=(value);
         }
     }

@@ -1,17 +1,16 @@
-//! Changes that take effect without a release: passwords for visitors, maintenance, error pages and log drains.
+//! Changes that take effect without a release: passwords for visitors, maintenance and error pages.
 
 use std::sync::Arc;
 
 use axum::Router;
 use common::api::NoQuery;
-use common::api::log_drains::{self, NewLogDrain};
 use common::api::rules::{self, RuleChange};
-use common::id::{ApplicationId, LogDrainId};
+use common::id::ApplicationId;
 use common::secret::Secret;
 use maud::html;
 use serde::Deserialize;
 
-use super::ApplicationPage;
+use super::{ApplicationPage, configuration};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, field, fields_form, optional, parse_all, table};
@@ -30,20 +29,14 @@ pub(super) fn routes() -> Router<Arc<Console>> {
             "/apps/{application}/access/error-page",
             form(set_error_page),
         )
-        .route("/apps/{application}/log-drains", form(add_drain))
-        .route(
-            "/apps/{application}/log-drains/{drain}/remove",
-            form(remove_drain),
-        )
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, rules, drains) = tokio::join!(
+    let (app, rules) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&rules::VIEW, id, &NoQuery {}),
-        visitor.get(&log_drains::LIST, id, &NoQuery {}),
     );
-    let (app, rules, drains) = (app?, rules?, drains?);
+    let (app, rules) = (app?, rules?);
     if !app.may_change() {
         return Ok(app
             .page("/access")
@@ -51,7 +44,6 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }
     let [password, maintenance, error_page] =
         ["password", "maintenance", "error-page"].map(|path| app.path(&format!("/access/{path}")));
-    let drain = app.path("/log-drains");
     let error_pages = rules.error_pages.iter().map(|status| html! {
         th scope="row" { (status) }
         td .actions { (action(&error_page, "Remove", &format!("Remove the page for {status}?"), &[("statuses", &status.to_string())])) }
@@ -60,12 +52,9 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         th scope="row" { (user) }
         td .actions { (action(&password, "Remove", &format!("Remove the password of {user}? Without any, everyone gets in."), &[("user", user)])) }
     });
-    let drains = drains.iter().map(|one| html! {
-        th scope="row" .value { (one.receiver) }
-        td .actions { (action(&format!("{drain}/{}/remove", one.id), "Remove", &format!("Stop sending the output to {}?", one.receiver), &[])) }
-    });
     Ok(app
         .page("/access")
+        .fixed(configuration::access_form(&visitor, &app).await?)
         .fixed(html! { h2 { "Passwords for visitors" } })
         .live("passwords", table(&["Visitor", ""], &users.collect::<Vec<_>>(), "Visitors need no password."))
         .fixed(fields_form(&password, "Set password", &[
@@ -88,13 +77,6 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         .fixed(fields_form(&error_page, "Set error page", &[
             field("Statuses", "statuses").value("502, 503, 504").required(),
             field("Error page", "page").lines(2).hint("HTML.").required(),
-        ]))
-        .live("drains", html! {
-            h2 { "Log drains" }
-            (table(&["Receiver", ""], &drains.collect::<Vec<_>>(), "The output is not sent anywhere."))
-        })
-        .fixed(fields_form(&drain, "Add log drain", &[
-            field("Receiver's address", "url").placeholder("syslog+tls://logs.example.com:6514").required(),
         ])))
 }
 
@@ -162,22 +144,4 @@ async fn set_error_page(
     };
     visitor.change(&rules::CHANGE, id, &change).await?;
     back(id)
-}
-
-async fn add_drain(
-    visitor: Visitor,
-    id: ApplicationId,
-    drain: NewLogDrain,
-) -> PageResult<FormResponse> {
-    visitor.change(&log_drains::ADD, id, &drain).await?;
-    back(id)
-}
-
-async fn remove_drain(
-    visitor: Visitor,
-    names: (ApplicationId, LogDrainId),
-    _: NoQuery,
-) -> PageResult<FormResponse> {
-    visitor.change(&log_drains::REMOVE, names, &()).await?;
-    back(names.0)
 }

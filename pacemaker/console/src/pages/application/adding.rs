@@ -41,8 +41,8 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
         }
     }
     Ok(html! {
-        h2 { "Add a service" }
-        form .fields method="post" action=(app.path("/services")) {
+        h2 { "Add a database or file storage" }
+        form .fields .across method="post" action=(app.path("/services")) {
             label { "Name" input name="name" placeholder="cache" autocapitalize="none" required; }
             label { "Type" select name="plugin" {
                 @for (plugin, name) in standard_kinds() { option value=(plugin) { (name) } }
@@ -50,8 +50,7 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
                     option value=(offer.name) { (offer.name) }
                 }
             } }
-            button .main { "Add" }
-            p .hint { "The application restarts and finds the service through its environment variables." }
+            div .actions { button .main { "Add" } span .hint { "The application restarts, and finds it through its variables." } }
         }
         @if !others.is_empty() {
             h2 { "Use a service of another application" }

@@ -1,29 +1,37 @@
 //! The boxes at the top of the overview: a failed deployment, and the problems of the current version.
 
+use super::job::failure_box;
+use crate::page::review::always_reviewed;
 use common::api::repositories::{FetchView, VIEW as REPOSITORY};
 use common::api::why::EXPLAIN;
-use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery};
+use common::api::{
+    ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery,
+};
 use common::instance::InstanceState;
-use common::job::{Job, JobKind, JobState};
+use common::job::Job;
 use maud::{Markup, html};
 use node::tls::wall_clock;
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Tone, app_status, current, has_crashed, pluralize, time};
-use crate::output::last_lines;
-use crate::page::{EMPTY, confirmation, folded, sentence};
-use crate::pages::jobs::{failed_deployment, title};
+use crate::output::tail;
+use crate::page::{EMPTY, advice, sentence};
+use crate::pages::jobs::failed_deployment;
 use crate::pages::new_application::repository::reason;
 
 /// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
 pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let (problems, unfetched) = tokio::join!(problems(visitor, app), fetch_alert(visitor, app));
+    let (problems, unfetched, undeployed) = tokio::join!(
+        problems(visitor, app),
+        fetch_alert(visitor, app),
+        deploy_alert(visitor, app, jobs)
+    );
     let recipe = current(&app.view).and_then(|release| release.recipe.as_ref());
     html! {
-        (problems) (unfetched) (deploy_alert(app, jobs))
+        (problems) (unfetched) (undeployed)
         @for warning in recipe.iter().flat_map(|recipe| recipe.warnings(wall_clock())) { p .trouble { (warning) "." } }
-        @for line in &app.view.routing { p .note { (sentence(line)) } }
+        @for line in &app.view.routing { p .note { (advice(line, Some(app.view.id))) } }
     }
 }
 
@@ -37,50 +45,30 @@ async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     let failure = fetches.last().and_then(FetchView::error);
     html! {
         @if let Some(failure) = failure {
-            section .trouble {
-                h2 { "Could not deploy the repository" }
-                (folded(&reason(&failure)))
-                a .button href=(app.path("/repository")) { "View repository" }
-            }
+            (reason(&failure))
+            p { a .button href=(app.path("/repository")) { "View repository" } }
         }
     }
 }
 
-/// The outcome of the newest version, if it has never been current.
-fn deploy_alert(app: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let view = &app.view;
-    if let Some((job, failure)) = failed_deployment(view, jobs) {
-        return html! {
-            section .trouble {
-                h2 { (title(job, Some(view))) " failed" }
-                p { (sentence(&failure.message)) }
-                (last_lines(&failure.output_tail))
-                div .actions {
-                    a .button .main href={ "/jobs/" (job.id) } {
-                        @if job.kind == JobKind::Deploy { "View build" } @else { "View output" }
-                    }
-                    @if let Some(current) = view.current {
-                        button type="button" data-dismiss=(job.id) hidden { "Keep release " (current) " running" }
-                    }
-                }
-            }
-        };
-    }
-    let newest = view.versions.first();
-    let Some(version) = newest.filter(|newest| newest.is_untried && view.job.is_none()) else {
+/// The failure of the newest release, if it has never been current.
+async fn deploy_alert(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
+    let Some((job, failure)) = failed_deployment(&app.view, jobs) else {
         return EMPTY;
     };
-    let job = jobs.iter().find(|job| job.version == version.id);
-    html! {
-        p .note {
-            @if job.is_some_and(|job| job.state == JobState::Aborted) {
-                "Deployment of release " (version.number) " was aborted."
-            } @else {
-                "Release " (version.number) " does not receive traffic."
-            }
-            @if let Some(job) = job { " " a href={ "/jobs/" (job.id) } { "View build" } }
-        }
-    }
+    let view = visitor
+        .watch(&common::api::jobs::VIEW, job.id, WatchQuery::at_once())
+        .await;
+    let findings = view
+        .ok()
+        .flatten()
+        .map(|view| view.story.findings)
+        .unwrap_or_default();
+    let more = html! {
+        a .button href={ "/jobs/" (job.id) } { "View deployment" }
+        @if let Some(current) = app.view.current { button type="button" data-dismiss=(job.id) hidden { "Keep release " (current) " running" } }
+    };
+    failure_box(app, (job, failure), &findings, &more)
 }
 
 /// The problem of an instance.
@@ -183,24 +171,24 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     html! {
         section .trouble {
             h2 { (view.name) ": " (label) }
-            @if let Some(condition) = view.condition.as_ref().filter(|one| !one.reason.is_empty()) { p { (sentence(&condition.reason)) } }
+            @if let Some(condition) = view.condition.as_ref().filter(|one| !one.reason.is_empty()) { p { (advice(&condition.reason, Some(view.id))) } }
             ul { @for cause in &causes { li { (cause) } } }
-            @if let Some(failure) = failure { (last_lines(&failure.output_tail)) }
+            @if let Some(failure) = failure { (tail(&failure.output_tail)) }
             div .actions {
                 a .button href=(app.path("/logs")) { "View logs" }
                 @if !view.failing_crons.is_empty() { a .button href=(app.path("/crons")) { "View crons" } }
-                @if !view.failing_backups.is_empty() { a .button href=(app.path("/services")) { "View services" } }
+                @if !view.failing_backups.is_empty() { a .button href=(app.path("/data")) { "View data" } }
                 @if let Some(previous) = rollback {
                     form method="post" action=(app.path("/rollback")) {
-                        (confirmation(&format!("Roll back to release {} and its settings?", previous.number)))
+                        (always_reviewed())
                         button .main { "Roll back to release " (previous.number) }
                     }
                 }
             }
             @if let Some(explanation) = explanation {
                 details .below {
-                    summary { "The output of " code { "pm why" } }
-                    ul { @for line in &explanation.lines { li { (sentence(line)) } } }
+                    summary { "Details" }
+                    ul { @for line in &explanation.lines { li { (advice(line, Some(view.id))) } } }
                 }
             }
         }

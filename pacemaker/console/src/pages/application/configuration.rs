@@ -15,20 +15,22 @@ use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceTypeName};
 use maud::{Markup, html};
 
-use super::review::{CONFIRMED, review};
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::{field, invalid, joined, optional, parse, parse_all};
+use crate::fields::{
+    field, invalid, joined, optional, parse, parse_all, stored_command, typed_command,
+};
 use crate::labels::current;
-use crate::page::{EMPTY, FormResponse, Page, form, page, redirect};
+use crate::page::review::always_reviewed;
+use crate::page::{FormResponse, Page, form, page, redirect};
 
 /// The keys of a type that override its manifest, each with its label and hint.
 const TYPE_KEYS: [(&str, &str, &str); 11] = [
     (
         "command",
         "Start command",
-        "It runs without a shell. %(port)d is its port.",
+        "It runs without a shell. Write $PORT for its port.",
     ),
     ("port", "Port", "For a program that ignores $PORT."),
     ("health", "Health path", "Such as /healthz, or off."),
@@ -43,10 +45,14 @@ const TYPE_KEYS: [(&str, &str, &str); 11] = [
         "The time without requests, such as 10m, or off.",
     ),
     ("start_timeout", "Start timeout", "Such as 2m."),
-    ("exclusive", "One release at a time", "true or false."),
+    (
+        "exclusive",
+        "Two releases at once",
+        "Never, if both would write to a database file.",
+    ),
 ];
 
-/// A setting of the whole application.
+/// A setting of the whole application. All but the first are on the page Access.
 struct SharedSetting {
     name: &'static str,
     label: &'static str,
@@ -60,7 +66,7 @@ const SHARED: [SharedSetting; 5] = [
     SharedSetting {
         name: "keep",
         label: "Kept paths",
-        hint: "One per line, besides those of the manifest. Their files outlive releases.",
+        hint: "One per line, such as uploads/. Their files outlive releases.",
         read: |document| joined(&document.keep, "\n"),
         write: |document, text| {
             let paths = text.lines().filter_map(optional).map(|path| {
@@ -152,63 +158,93 @@ fn types(app: &ApplicationPage) -> impl Iterator<Item = &InstanceTypeName> {
         .map(|one| &one.name)
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let app = ApplicationPage::of(&visitor, id).await?;
-    let document = export(&visitor, &app).await?;
+/// The overrides and the shared settings, by the names of their fields.
+async fn read(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Fields> {
+    let document = export(visitor, app).await?;
     let overrides = document.set.iter().flat_map(|(name, values)| {
         values
             .iter()
-            .map(move |(key, value)| (format!("{name}/{key}"), value.clone()))
+            .map(move |(key, value)| (format!("{name}/{key}"), typed_command(value)))
     });
     let shared = SHARED
         .iter()
-        .map(|one| (one.name.to_owned(), (one.read)(&document)));
-    let mut fields: Fields = overrides.chain(shared).collect();
-    fields.insert(INITIAL.to_owned(), serde_json::json!(fields).to_string());
-    form_page(&visitor, &app, &fields, EMPTY).await
+        .map(|setting| (setting.name.to_owned(), (setting.read)(&document)));
+    Ok(overrides.chain(shared).collect())
 }
 
 fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
     fields.get(name).map_or("", String::as_str)
 }
 
-async fn form_page(
-    visitor: &Visitor,
-    app: &ApplicationPage,
-    fields: &Fields,
-    review: Markup,
-) -> PageResult<Page> {
-    let values = visitor.get(&VALUES, app.view.id, &NoQuery {}).await?;
-    let initial: Fields = serde_json::from_str(text(fields, INITIAL)).map_err(invalid)?;
-    let type_field = |of: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
-        let name = format!("{of}/{key}");
-        let (placeholder, origin) = match values.get(of).and_then(|all| all.get(key)) {
-            _ if initial.contains_key(&name) => ("As in the manifest", "Overrides the manifest."),
-            Some(value) => (value.as_str(), "From the manifest, or the default."),
-            None => ("Not set", ""),
-        };
-        let hint = format!("{origin} {hint}");
-        html! { (field(label, &name).value(text(fields, &name)).placeholder(placeholder).hint(hint.trim())) }
-    };
-    Ok(app.page("/configuration").fixed(review).fixed(html! {
-        form method="post" action=(app.path("/configuration")) {
-            input type="hidden" name=(INITIAL) value=(text(fields, INITIAL));
-            @for name in types(app) {
-                section .card {
-                    h2 { (name) }
-                    div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } }
+/// A form with these fields, whose changes are always reviewed.
+fn reviewed_form(app: &ApplicationPage, fields: &Fields, content: &Markup) -> Markup {
+    html! {
+        form .stack method="post" action=(app.path("/configuration")) {
+            input type="hidden" name=(INITIAL) value=(serde_json::json!(fields));
+            (always_reviewed())
+            (content)
+            div .actions { button .main { "Review changes" } }
+        }
+    }
+}
+
+fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Markup {
+    html! {
+        section .card {
+            h2 { (title) }
+            div .fields .across {
+                @for setting in settings {
+                    @let own = field(setting.label, setting.name).value(text(fields, setting.name)).hint(setting.hint);
+                    @if setting.hint.is_empty() { div .whole { (own.checkbox()) } } @else { (own.lines(2)) }
                 }
             }
-            section .card {
-                h2 { "Files and access" }
-                div .fields .across { @for setting in &SHARED {
-                    @let one = field(setting.label, setting.name).value(text(fields, setting.name)).hint(setting.hint);
-                    (if setting.hint.is_empty() { one.checkbox() } else { one.lines(2) })
-                } }
-            }
-            button .main { "Review changes" }
         }
-    }))
+    }
+}
+
+/// The form for the page Access.
+pub(super) async fn access_form(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
+    let mut fields = read(visitor, app).await?;
+    fields.retain(|name, _| SHARED[1..].iter().any(|setting| setting.name == name));
+    Ok(reviewed_form(
+        app,
+        &fields,
+        &shared_card("Who gets in", &SHARED[1..], &fields),
+    ))
+}
+
+async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
+    let app = ApplicationPage::of(&visitor, id).await?;
+    let (mut fields, values) = (
+        read(&visitor, &app).await?,
+        visitor.get(&VALUES, id, &NoQuery {}).await?,
+    );
+    fields.retain(|name, _| SHARED[1..].iter().all(|setting| setting.name != name));
+    let type_field = |of: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
+        let name = format!("{of}/{key}");
+        let usual = values
+            .get(of)
+            .and_then(|all| all.get(key))
+            .filter(|_| !fields.contains_key(&name));
+        let usual = usual.map(|value| typed_command(value));
+        let own = field(label, &name).value(text(&fields, &name)).hint(hint);
+        html! {
+            @match key {
+                "exclusive" => (own.choice([("", "As the project needs"), ("false", "Allowed"), ("true", "Never")])),
+                "scale.min" | "scale.max" | "port" => (own.input("number").placeholder(usual.as_deref().unwrap_or("Not set"))),
+                "command" => div .whole { (own.placeholder(usual.as_deref().unwrap_or("As the project says"))) },
+                _ => (own.placeholder(usual.as_deref().unwrap_or("Not set"))),
+            }
+        }
+    };
+    let content = html! {
+        p .hint { "Gray values come from the project, or are defaults. To go back to one, empty its field." }
+        @for name in types(&app) { section .card { h2 { (name) } div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } } } }
+        (shared_card("Files", &SHARED[..1], &fields))
+    };
+    Ok(app
+        .page("/configuration")
+        .fixed(reviewed_form(&app, &fields, &content)))
 }
 
 async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResult<FormResponse> {
@@ -222,7 +258,7 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
     for (name, (key, ..)) in types(&app).flat_map(|name| TYPE_KEYS.map(|key| (name, key))) {
         let values = document.set.entry(name.clone()).or_default();
         match edited(&format!("{name}/{key}")).map(optional) {
-            Some(Some(value)) => drop(values.insert(key.to_owned(), value)),
+            Some(Some(value)) => drop(values.insert(key.to_owned(), stored_command(&value))),
             Some(None) => drop(values.remove(key)),
             None => {}
         }
@@ -240,17 +276,9 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
         },
         prune: true,
     };
-    if !fields.contains_key(CONFIRMED) {
-        let review = review(
-            &visitor.compare(&APPLY, (), &request).await?,
-            &app.path("/configuration"),
-            &fields,
-        );
-        let page = form_page(&visitor, &app, &fields, review).await?;
-        return Ok(FormResponse::Show(Box::new(page)));
-    }
     match visitor.change(&APPLY, (), &request).await?.jobs.first() {
         Some(started) => redirect_to_job(started),
-        None => redirect(app.path("")),
+        None if initial.contains_key("allow") => redirect(app.path("/access")),
+        None => redirect(app.path("/configuration")),
     }
 }

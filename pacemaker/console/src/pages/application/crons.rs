@@ -1,5 +1,6 @@
 //! The crons of an application, and their runs.
 
+use crate::fields::empty_state;
 use std::sync::Arc;
 
 use axum::Router;
@@ -43,7 +44,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: RunFilter) -> PageResu
     let page = app.page("/crons").live(
         "crons",
         html! {
-            @if crons.is_empty() { p .empty { "No crons yet." } }
+            @if crons.is_empty() { (empty_state("cron", "No crons yet", &html! { "A cron runs a command, or requests a path, on a schedule." })) }
             @else {
                 table .rows {
                     thead { tr { th { "Cron" } th { "Last run" } th .wide { "Next run" } th { span .unseen { "Actions" } } } }

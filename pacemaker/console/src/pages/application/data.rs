@@ -1,6 +1,5 @@
 //! Replacing the data of a service: with a file, with a dump, or with that of an earlier time.
 
-use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
@@ -17,9 +16,9 @@ use serde::Deserialize;
 use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::commands::{Step, command_form, read_upload, respond};
+use crate::commands::{Outcome, Step, command_form, read_upload, respond};
 use crate::fields::field;
-use crate::labels::time;
+use crate::labels::{Tone, state, time};
 use crate::page::{Page, confirmation, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -38,9 +37,7 @@ async fn show(
         ApplicationPage::of(&visitor, names.0).await?,
         names.1.clone(),
     );
-    let page = app
-        .page("/services")
-        .with_manual("data/backups.md#restores");
+    let page = app.page("/data").with_manual("data/backups.md#restores");
     if !app.may_change() {
         return Ok(page.fixed(html! { p .empty { "Only developers can replace data." } }));
     }
@@ -72,7 +69,7 @@ async fn show(
         return Ok(page);
     };
     let windows = html! {
-        h2 { "Go back to a time" }
+        h2 { "Restore an earlier moment" }
         @for window in &archive.windows {
             p .hint { "Any time from " (time(window.from)) " until " @if window.is_open { "now" } @else { (time(window.until)) } "." }
         }
@@ -83,7 +80,7 @@ async fn show(
         .hint("In the time zone of this device.");
     Ok(page
         .live("windows", windows)
-        .fixed(form("recover", "Go back", time)))
+        .fixed(form("recover", "Restore this moment", time)))
 }
 
 #[derive(Deserialize)]
@@ -111,11 +108,13 @@ async fn run(
     let step = step
         .option("workspace", app.view.workspace.as_str())
         .operands(&[&app.view.name, service.as_str()]);
-    let link = ready(Some((app.path("/services"), "All services")));
-    let steps = vec![step.reading(file)];
-    Ok(respond(
-        visitor,
-        async |output| output.run(steps).await,
-        link,
-    ))
+    let runner = visitor.clone();
+    Ok(respond(&visitor, async move {
+        runner
+            .ask_pm::<serde_json::Value>(step.reading(file))
+            .await?;
+        Ok(Outcome::Show(
+            html! { p { (state(Tone::Good, "Done")) " " a href=(app.path("/data")) { "Back to Data" } } },
+        ))
+    }))
 }

@@ -1,30 +1,36 @@
-//! The releases of an application, the ways to a new one, and its latest jobs.
+//! The deployments of an application in one list, and the ways to a new one.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::{ACT_ON_VERSION, REBUILD, RebuildRequest};
 use common::api::rules::{SET_WEIGHT, Weight};
-use common::api::{JobFilter, NoQuery, VersionAction, VersionState, VersionView, jobs};
+use common::api::{
+    JobFilter, NoQuery, VersionAction, VersionState, VersionView, jobs, repositories,
+};
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobState};
+use common::time::Timestamp;
 use maud::{Markup, html};
 
-use super::{ApplicationPage, redirect_to_job};
+use super::{ApplicationPage, moved_to, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::action;
-use crate::labels::{Tone, author, current, state, time, variant_label};
-use crate::page::{FormResponse, Page, confirmation, folded, form, page};
+use crate::fields::{action, empty_state, menu, reviewed_action};
+use crate::labels::{Tone, author, current, state, time};
+use crate::page::{EMPTY, FormResponse, Page, folded, form, page};
 use crate::pages::jobs::{job_state, title};
 use crate::pages::new_application::update_form;
 
-/// The number of jobs to list below the versions.
-const JOBS_SHOWN: u64 = 30;
+/// The number of jobs to read.
+const JOBS_SHOWN: u64 = 50;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/apps/{application}/releases", page(show))
+        .route("/apps/{application}/deployments", page(show))
+        .route("/apps/{application}/releases", moved_to("/deployments"))
+        .route("/apps/{application}/deploy", page(show_forms))
         .route("/apps/{application}/versions/{version}/{action}", form(act))
         .route("/apps/{application}/rebuild", form(rebuild))
         .route("/apps/{application}/weight", form(set_weight))
@@ -41,134 +47,165 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         visitor.get(&jobs::LIST, (), &filter)
     );
     let (app, jobs) = (app?, jobs?);
-    let view = &app.view;
-    Ok(app.page("/releases").fixed(new_release(&app)).live(
-        "releases",
-        html! {
-            @if view.versions.is_empty() { p .empty { "No deployments yet." } }
-            @else {
-                table .rows {
-                    thead { tr { th { "Release" } th { "State" } th .wide { "Change" } th .wide { "Deployed" } th { span .unseen { "Actions" } } } }
-                    tbody { @for version in &view.versions { (row(&app, version, &jobs)) } }
+    let releases = &app.view.versions;
+    let others = jobs
+        .iter()
+        .filter(|job| !releases.iter().any(|release| has_made(job, release)));
+    let others = others.map(|job| {
+        let text = html! { a .row href={ "/jobs/" (job.id) } { (title(job, Some(&app.view))) } };
+        (
+            job.created,
+            entry(
+                &job_state(job),
+                &text,
+                (job.created, job.by.as_deref()),
+                &EMPTY,
+            ),
+        )
+    });
+    let rows = releases
+        .iter()
+        .map(|release| (release.created, release_entry(&app, release, &jobs)));
+    let mut rows: Vec<_> = rows.chain(others).collect();
+    rows.sort_by_key(|(at, _)| Reverse(*at));
+    Ok(app.page("/deployments").live("deployments", html! {
+        @if rows.is_empty() { (empty_state("image", "No deployments yet", &html! { "Each new release of the code or the settings appears here." })) }
+        @else { ol .entries { @for (_, row) in rows { (row) } } }
+    }))
+}
+
+/// True for the job that has deployed a release.
+fn has_made(job: &Job, release: &VersionView) -> bool {
+    job.version == release.id && job.created == release.created
+}
+
+fn entry(
+    status: &Markup,
+    text: &Markup,
+    (at, by): (Timestamp, Option<&str>),
+    actions: &Markup,
+) -> Markup {
+    html! {
+        li {
+            div .status { (status) }
+            div .what { (text) }
+            small .when { (time(at)) @if let Some(by) = by { " by " (author(by)) } }
+            div .last { (actions) }
+        }
+    }
+}
+
+/// The entry of a release in a list.
+pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: &[Job]) -> Markup {
+    let job = jobs.iter().find(|job| has_made(job, release));
+    let share = app
+        .view
+        .weight
+        .filter(|weight| weight.version == release.number);
+    let untried = job.map(|job| job.state).filter(|_| release.is_untried);
+    let (tone, label) = match (share, untried) {
+        _ if release.is_current => (Tone::Good, "Current".to_owned()),
+        (Some(share), _) => (Tone::Good, format!("{} % of visitors", share.percent)),
+        _ if release.retreat.is_some() => (Tone::Bad, "Rolled back".to_owned()),
+        (_, Some(JobState::Waiting | JobState::Running)) => (Tone::Busy, "Deploying".to_owned()),
+        (_, Some(JobState::Failed)) => (Tone::Bad, "Failed".to_owned()),
+        (_, Some(JobState::Aborted)) => (Tone::Off, "Canceled".to_owned()),
+        _ if release.is_untried => (Tone::Off, "Not live".to_owned()),
+        _ => (Tone::Off, "Earlier".to_owned()),
+    };
+    let name = format!("Release {}", release.number);
+    let text = html! {
+        @if let Some(job) = job { a .row href={ "/jobs/" (job.id) } { (name) } } @else { b { (name) } }
+        div .hint {
+            @if let Some(change) = &release.change { (folded(change)) }
+            @else if let Some(repeated) = release.repeats { "Restarted with the code of release " (repeated) }
+            @else if let Some(revision) = &release.revision { (revision) " (" (revision.author) ")" }
+            @else if let Some(recipe) = &release.recipe { (recipe.name) " " (recipe.version) }
+            @else { "New code" }
+        }
+        @if let Some(reason) = &release.retreat { small { "It was rolled back automatically: " (reason) } }
+        @for tool in release.tools.iter().filter(|_| release.is_current) {
+            small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } }
+        }
+    };
+    let can_run = untried.is_none_or(|state| state == JobState::Succeeded)
+        && release.state != VersionState::New;
+    let actions = if app.may_change() && can_run && !release.is_current {
+        actions(app, release)
+    } else {
+        EMPTY
+    };
+    entry(
+        &state(tone, &label),
+        &text,
+        (release.created, release.by.as_deref()),
+        &menu(&name.to_lowercase(), &actions),
+    )
+}
+
+/// The actions on a release that is not current.
+fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
+    let (view, number) = (&app.view, release.number.to_string());
+    let path = |action: VersionAction| app.path(&format!("/versions/{number}/{action}"));
+    // A rollback runs no release commands, but can only return to the previous release.
+    let is_previous = view.previous == Some(release.number) && view.weight.is_none();
+    let switch = if is_previous {
+        app.path("/rollback")
+    } else {
+        path(VersionAction::Promote)
+    };
+    html! {
+        (reviewed_action(&switch, if release.is_untried { "Switch to this" } else { "Roll back to this" }, &[]))
+        @if !release.is_untried { (reviewed_action(&app.path("/code-rollback"), "Roll back only the code", &[("release", &number)])) }
+        @if release.state != VersionState::Running { (action(&path(VersionAction::Start), "Start without traffic", "", &[])) } @else {
+            (action(&path(VersionAction::Stop), "Stop its instances", "", &[]))
+            @if view.current.is_some() {
+                @let share = view.weight.filter(|weight| weight.version == release.number);
+                form .quantity method="post" action=(app.path("/weight")) {
+                    input type="hidden" name="version" value=(number);
+                    input type="number" name="percent" min="1" max="99" value=(share.map_or(10, |weight| weight.percent)) aria-label="Percent of visitors" required;
+                    button .quiet { "Send % of visitors" }
                 }
             }
-            @if !jobs.is_empty() {
-                h2 { "Activity" }
-                table .rows {
-                    tbody { @for job in &jobs {
-                        tr {
-                            th scope="row" { a href={ "/jobs/" (job.id) } { (title(job, Some(view))) } }
-                            td { (job_state(job)) }
-                            td .wide { (job.by.as_deref().map_or("", author)) }
-                            td .wide { (time(job.created)) }
-                        }
-                    } }
-                }
-            }
-        },
-    ))
+        }
+    }
 }
 
 /// The forms that make a release from new code, or from a new build.
-fn new_release(app: &ApplicationPage) -> Markup {
-    let release = current(&app.view).or_else(|| app.view.versions.first());
-    let path = app.path("/rebuild");
-    html! { @if let Some(release) = release.filter(|_| app.may_change()) {
-        details .card {
-            summary { "New release" }
-            (update_form(&app.view, release))
-            @if release.is_current { div .actions .below {
-                span .hint { "Or with the same code:" }
-                (action(&path, "Build again", "", &[("promote", "true")]))
-                @if !release.tools.is_empty() {
-                    (action(&path, "Update tools", "", &[("promote", "true"), ("update_tools", "true")]))
-                }
-                @if release.instance_types.iter().any(|one| one.image.is_some()) {
-                    (action(&path, "Pull newer images", "", &[("promote", "true"), ("pull", "true")]))
-                }
-            } }
-        }
-    } }
-}
-
-fn row(app: &ApplicationPage, version: &VersionView, jobs: &[Job]) -> Markup {
-    let tone = match (version.is_current, version.state) {
-        (true, _) => Tone::Good,
-        (false, _) => Tone::Off,
-    };
-    let label = if version.is_current {
-        "current".to_owned()
-    } else if let Some(weight) = app.view.weight.filter(|one| one.version == version.number) {
-        format!("gets {} % of visitors", weight.percent)
-    } else {
-        variant_label(&version.state)
-    };
-    let is_its_failure = |job: &&Job| job.version == version.id && job.state == JobState::Failed;
-    let failed = jobs.iter().find(is_its_failure);
-    html! {
-        tr {
-            th scope="row" { (version.number) div .narrow .hint { (description(version)) " " (time(version.created)) } }
-            td {
-                (state(tone, &label))
-                @if let Some(job) = failed { small { a href={ "/jobs/" (job.id) } { "Deployment failed" } } }
-                @if let Some(reason) = &version.retreat { small { "Release " (version.number) " was rolled back automatically: " (reason) } }
-            }
-            td .wide { (description(version)) }
-            td .wide { (time(version.created)) @if let Some(by) = &version.by { small { (author(by)) } } }
-            td .actions { (actions(app, version)) }
-        }
+async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
+    let (app, repository) = tokio::join!(
+        ApplicationPage::of(&visitor, id),
+        visitor.get(&repositories::VIEW, id, &NoQuery {})
+    );
+    let app = app?;
+    let page = app
+        .titled_page("/deployments", "Deploy")
+        .with_manual("start/console.md#changing-an-application");
+    if !app.may_change() {
+        return Ok(page.fixed(html! { p .empty { "Only developers can deploy." } }));
     }
-}
-
-fn description(version: &VersionView) -> Markup {
-    html! {
-        @if let Some(change) = &version.change { (folded(change)) }
-        @else if let Some(repeated) = version.repeats { "Restarted with the code of release " (repeated) }
-        @else if let Some(revision) = &version.revision { (revision) small { (revision.author) } }
-        @else { "Deployed" }
-        @for tool in &version.tools { small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } } }
-    }
-}
-
-/// The actions that the state of a version allows.
-fn actions(app: &ApplicationPage, version: &VersionView) -> Markup {
-    if !app.may_change() || version.is_current || version.state == VersionState::New {
-        return html! {};
-    }
-    let is_running = version.state == VersionState::Running;
-    let is_older = app
-        .view
-        .current
-        .is_some_and(|current| version.number < current);
-    let (promote, question) = if is_older && !version.is_untried {
-        ("Roll back to this", "Roll back to")
-    } else {
-        ("Switch to this", "Switch to")
-    };
-    let mut actions = vec![(VersionAction::Promote, promote)];
-    if is_running {
-        actions.push((VersionAction::Stop, "Stop"));
-    } else {
-        actions.push((VersionAction::Start, "Start without traffic"));
-    }
-    html! {
-        @for (action, label) in actions {
-            form method="post" action={ (app.path("/versions/")) (version.number) "/" (action) } {
-                @if action == VersionAction::Promote {
-                    (confirmation(&format!("{question} release {} and its settings?", version.number)))
-                }
-                button .quiet { (label) }
+    let (release, path) = (current(&app.view), app.path("/rebuild"));
+    Ok(page.fixed(html! {
+        @if let Ok(repository) = &repository {
+            section .card {
+                h2 { "From the repository" }
+                p .hint .value { (repository.url) }
+                form method="post" action=(app.path("/repository/fetch")) { button .main { "Deploy the latest commit" } }
             }
         }
-        @if is_running && app.view.current.is_some() {
-            @let share = app.view.weight.filter(|weight| weight.version == version.number);
-            form .quantity method="post" action=(app.path("/weight")) {
-                input type="hidden" name="version" value=(version.number);
-                input type="number" name="percent" min="1" max="99" value=(share.map_or(10, |weight| weight.percent)) aria-label="Percent of visitors" required;
-                " " button .quiet { "Send % of visitors" }
+        (update_form(&app.view, release.or_else(|| app.view.versions.first())))
+        @if let Some(release) = release {
+            section .card {
+                h2 { "The same code" }
+                p .hint { "A new build gets the current variables." }
+                div .actions {
+                    (action(&path, "Build again", "", &[("promote", "true")]))
+                    @if !release.tools.is_empty() { (action(&path, "Update tools", "", &[("promote", "true"), ("update_tools", "true")])) }
+                    @if release.instance_types.iter().any(|spec| spec.image.is_some()) { (action(&path, "Pull newer images", "", &[("promote", "true"), ("pull", "true")])) }
+                }
             }
         }
-    }
+    }))
 }
 
 async fn act(

@@ -51,11 +51,10 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }
     Ok(page.fixed(html! {
         h2 { "Add a domain" }
-        form .fields method="post" action=(app.path("/domains")) {
+        form .fields .across method="post" action=(app.path("/domains")) {
             label { "Hostname" input name="domain" placeholder="www.example.com" autocapitalize="none" spellcheck="false" required; }
             (field("Redirect to", "redirect_to").placeholder("example.com").hint("Optional: sends its visitors to another hostname."))
-            button .main { "Add" }
-            p .hint { "Its DNS records must point to the routers. The next page checks them." }
+            div .actions { button .main { "Add" } span .hint { "Its DNS records must point to the routers. The next page checks them." } }
         }
     }))
 }

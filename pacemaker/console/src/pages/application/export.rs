@@ -33,7 +33,20 @@ pub(super) async fn download_backup(
 ) -> PageResult<Response> {
     let body = visitor.stream(&DOWNLOAD, &names, Body::empty()).await?;
     let chunks = body.into_data_stream().map_err(io::Error::other).boxed();
-    attachment(&format!("{}-{}.gz", names.1, names.2), chunks).await
+    let view = ApplicationPage::of(&visitor, names.0).await?.view;
+    let service = view.services.iter().find(|service| service.name == names.1);
+    let backup = service.and_then(|service| {
+        service
+            .backups
+            .iter()
+            .find(|backup| backup.number == names.2)
+    });
+    let day = backup
+        .map(|backup| common::recipe::day(backup.data_time()))
+        .unwrap_or_default();
+    let kind = service.and_then(|service| database(service.kind.as_ref()?.as_str()));
+    let end = kind.map_or("tar", |database| database.extension.trim_end_matches(".gz"));
+    attachment(&format!("{}-{}-{day}.{end}.gz", view.name, names.1), chunks).await
 }
 
 /// A response that browsers save, and never render.

@@ -68,7 +68,7 @@ async fn list(
         } }
     });
     let parents = path.match_indices('/').map(|(end, _)| &path[..=end]);
-    Ok(app.page("/services").shown_once().with_manual("data/kept-files.md").fixed(html! {
+    Ok(app.page("/data").shown_once().with_manual("data/kept-files.md").fixed(html! {
         h2 .value {
             a href=(base) { (names.1) } "/"
             @for parent in parents { a href=(link(parent)) { (parent.rsplit('/').nth(1).unwrap_or_default()) } "/" }

@@ -1,32 +1,27 @@
-//! Rare actions: run a command, stop, deploy to another workspace, delete the application.
+//! Rare actions: stop, deploy to another workspace, delete the application.
 
-use std::collections::BTreeMap;
+use crate::page::review::always_reviewed;
 use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::{COPY, DELETE};
 use common::api::repositories::DISCONNECT;
-use common::api::runs::{START, StartRun};
 use common::api::{CopyRequest, NoQuery, definitions, workspaces};
-use common::id::{ApplicationId, InstanceTypeName};
+use common::id::ApplicationId;
 use common::rights::UserRole;
 use common::workspace::Workspace;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::review::{CONFIRMED, review};
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::{action, parse};
-use crate::labels::current;
 use crate::page::{FormResponse, Page, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/more", page(show))
-        .route("/apps/{application}/run", form(run))
         .route("/apps/{application}/stop", form(stop))
         .route("/apps/{application}/start", form(start))
         .route("/apps/{application}/copy", form(copy))
@@ -41,36 +36,16 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     );
     let (app, workspaces) = (app?, workspaces?);
     if !app.may_change() {
-        let reason =
-            html! { p .empty { "Only developers can run commands or deploy this application." } };
+        let reason = html! { p .empty { "Only developers can publish this application." } };
         return Ok(app.page("/more").fixed(reason));
     }
     let name = &app.view.name;
-    let types = current(&app.view).map(|version| version.instance_types.as_slice());
     let mut others = app.rights.workspaces_with(UserRole::Developer, &workspaces);
     others.retain(|one| one.stub != app.view.workspace);
     let services = app.view.services.iter().filter(|one| one.of.is_none());
     let services: Vec<String> = services.map(|one| one.name.to_string()).collect();
     Ok(app.page("/more").fixed(html! {
-        @if let Some(types) = types {
-            section .card {
-                h2 { "Run a command" }
-                p .hint { "The command runs in a new instance with the same code, variables and services. "
-                    "For shell syntax, use " code { "sh -c '…'" } ". For a program that asks questions, use the Terminal tab." }
-                form .inline method="post" action=(app.path("/run")) {
-                    input .long name="command" aria-label="Command" placeholder="python manage.py migrate" autocomplete="off" autocapitalize="none" spellcheck="false" required;
-                    select name="instance_type" aria-label="Instance type" { @for one in types { option value=(one.name) { (one.name) } } }
-                    button { "Run" }
-                }
-            }
-            section .card {
-                h2 { "Stop and start" }
-                p .hint { "A stopped application keeps its data." }
-                div .actions {
-                    @if app.view.stopped.is_some() { (action(&app.path("/start"), "Start", "", &[])) }
-                    @else { (action(&app.path("/stop"), "Stop", &format!("Stop all instances and crons of {name}?"), &[])) }
-                }
-            }
+        @if app.view.current.is_some() {
             @if !others.is_empty() { (other_workspaces(&app, &others)) }
         }
         @if app.may(UserRole::Operator) {
@@ -102,33 +77,13 @@ fn other_workspaces(app: &ApplicationPage, others: &[&Workspace]) -> Markup {
             h2 { "Deploy to another workspace" }
             p .hint { "Deploys the current release with the settings of the application in that workspace." }
             form .inline method="post" action=(app.path("/copy")) { (choice("Workspace")) button { "Deploy" } }
-            p .hint { "Publishing also takes the settings, data and domains there. Requests wait during the copy, and workers and crons then stop here." }
+            p .hint { "Publishing also takes the settings, data and domains there. The data there is replaced, and kept for a week. Requests wait during the copy, and workers and crons then stop here." }
             form .inline method="post" action=(app.path("/publish")) {
+                (always_reviewed())
                 (choice("Workspace to publish in")) button { "Publish" }
             }
         }
     }
-}
-
-#[derive(Deserialize)]
-struct Command {
-    command: String,
-    instance_type: InstanceTypeName,
-}
-
-async fn run(visitor: Visitor, id: ApplicationId, form: Command) -> PageResult<FormResponse> {
-    let command = common::launch::words(&form.command).map_err(|error| {
-        Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "Could not run the command.",
-            error.to_string(),
-        )
-    })?;
-    let request = StartRun {
-        command,
-        instance_type: Some(form.instance_type),
-    };
-    redirect_to_job(&visitor.change(&START, id, &request).await?)
 }
 
 async fn stop(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
@@ -150,20 +105,9 @@ async fn copy(
 async fn publish(
     visitor: Visitor,
     id: ApplicationId,
-    fields: BTreeMap<String, String>,
+    request: definitions::PublishRequest,
 ) -> PageResult<FormResponse> {
-    let workspace = parse(fields.get("workspace").map_or("", String::as_str))?;
-    let request = definitions::PublishRequest { workspace };
-    if fields.contains_key(CONFIRMED) {
-        return redirect_to_job(&visitor.change(&definitions::PUBLISH, id, &request).await?);
-    }
-    let app = ApplicationPage::of(&visitor, id).await?;
-    let comparison = visitor.compare(&definitions::PUBLISH, id, &request).await?;
-    let page = app.page("/more").fixed(html! {
-        p { "Publishing in " b { (request.workspace) } " replaces the data that the application has there. That data is kept for a week." }
-        (review(&comparison, &app.path("/publish"), &fields))
-    });
-    Ok(FormResponse::Show(Box::new(page)))
+    redirect_to_job(&visitor.change(&definitions::PUBLISH, id, &request).await?)
 }
 
 #[derive(Deserialize)]

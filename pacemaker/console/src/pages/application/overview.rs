@@ -1,5 +1,6 @@
 //! The overview of an application: problems and how to solve them, graphs, instances and the timeline.
 
+use crate::fields::empty_state;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,12 +21,12 @@ use serde::Deserialize;
 
 use super::parts::parts;
 use super::timeline::{EVENTS_SHOWN, timeline};
-use super::{ApplicationPage, alerts, redirect_to_job};
+use super::{ApplicationPage, alerts, deployments, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::graph::{Line, TimeAxis, fitted, graph, has_request_count, is_measured};
-use crate::labels::{Tone, count_running, milli, missing, state, time, variant_label};
-use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
+use crate::graph::{Line, TimeAxis, Unit, fitted, graph, has_request_count, is_measured};
+use crate::labels::{Tone, count_running, milli, missing, state, time, type_state, variant_label};
+use crate::page::{FormResponse, Page, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -120,6 +121,9 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         .page("")
         .live("trouble", alerts)
         .live("parts", parts(&app))
+        .live("latest", html! {
+            @if let Some(newest) = app.view.versions.first() { h2 { "Latest deployment" } ol .entries { (deployments::release_entry(&app, newest, &jobs)) } }
+        })
         .live(
             "graphs",
             html! { @if has_graphs { (graphs(chosen, statistics.as_ref(), &app.view.versions)) } },
@@ -140,7 +144,7 @@ fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView
     let skipped = all.len() - points.len();
     let seconds = statistics.map_or(1, |statistics| (statistics.step.0 / 1000).max(1));
     let silent = statistics.map_or(&[][..], |statistics| &statistics.silent);
-    let line = |name, class, value: fn(&Point) -> Option<u64>| {
+    let line = |name, class, value: &dyn Fn(&Point) -> Option<u64>| {
         let known = |point| value(point).filter(|_| has_request_count(point, silent));
         Line {
             name,
@@ -169,29 +173,24 @@ fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView
             .map(|one| (one.created, one.number))
             .collect(),
     };
-    let per_second = |count: u64| format!("{}/s", milli(count * 1000 / seconds));
-    let traffic = |count: u64| format!("{}/s", ByteSize(count / seconds));
     html! {
-        div .ranges {
-            @for (one, name, ..) in Range::ALL {
-                a href={ "?last=" (name) } aria-current=[(one == range).then_some("true")] { (name) }
-            }
+        div .head .below {
+            h2 { "Metrics" }
+            span .space {}
+            div .ranges { @for (own, name, ..) in Range::ALL { a href={ "?last=" (name) } aria-current=[(own == range).then_some("true")] { (name) } } }
         }
         div .graphs {
             (graph("Requests", &axis, &[
-                line("", "first", |point| Some(point.requests)),
-                line("errors", "errors", |point| Some(point.errors)),
-            ], per_second))
-            (graph("Latency", &axis, &[
-                line("median", "first", |point| point.median_us),
-                line("p95", "second", |point| point.p95_us),
-            ], latency))
+                line("", "first", &|point| Some(point.requests * 1000 / seconds)),
+                line("errors", "errors", &|point| Some(point.errors * 1000 / seconds)),
+            ], Unit::decimal(|rate| format!("{}/s", milli(rate)))))
+            (graph("Latency", &axis, &[line("median", "first", &|point| point.median_us), line("p95", "second", &|point| point.p95_us)], Unit::decimal(latency)))
             (graph("Traffic", &axis, &[
-                line("out", "first", |point| Some(point.bytes_out)),
-                line("in", "second", |point| Some(point.bytes_in)),
-            ], traffic))
-            (graph("Memory", &axis, &usage(|point| point.memory), |bytes| ByteSize(bytes).to_string()))
-            (graph("CPU", &axis, &usage(|point| point.cpu_milli), milli))
+                line("out", "first", &|point| Some(point.bytes_out / seconds)),
+                line("in", "second", &|point| Some(point.bytes_in / seconds)),
+            ], Unit::binary(|rate| format!("{}/s", ByteSize(rate)))))
+            (graph("Memory", &axis, &usage(|point| point.memory), Unit::BYTES))
+            (graph("CPU in cores", &axis, &usage(|point| point.cpu_milli), Unit::decimal(milli)))
         }
         (missing(silent))
     }
@@ -219,13 +218,11 @@ fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Marku
     with_instances.sort_by_key(|version| !version.is_current);
     html! {
         @if app.view.versions.is_empty() {
-            p .empty { "Nothing is deployed yet." @if app.may_change() { " "
-                a href={ "/new/archive?application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Deploy an archive" } ", or use the Repository tab." } }
+            (empty_state("image", "Nothing is deployed yet", &html! { "Choose Deploy, and then upload the project." }))
         }
         @for version in with_instances {
-            h2 { "Release " (version.number)
-                @if version.is_current { " " span .hint { "current" } }
-                @else if version.retreat.is_some() { " " span .hint { "rolled back" } }
+            h2 { "Instances of release " (version.number)
+                @if version.retreat.is_some() { " " span .hint { "rolled back" } }
                 @else if Some(version.number) == app.view.previous { " " span .hint { "kept running for a rollback" } }
             }
             @for one in &version.instance_types { (instance_type(app, version, one, usage)) }
@@ -244,24 +241,12 @@ fn instance_type(
         section .card {
             div .head {
                 h3 { (one.name) }
-                span { (count_running(one)) " of " (one.quantity) " running" }
+                (type_state(one))
                 @if may_scale {
-                    @for (quantity, sign, label) in [
-                        (one.quantity.saturating_sub(1), "−", "Remove one instance"),
-                        (one.quantity.saturating_add(1), "+", "Add one instance"),
-                    ] {
-                        @let ends = (quantity == 0).then(|| format!("Scale {} to 0? All of its instances will stop.", one.name));
-                        form method="post" action=(app.path("/scale")) {
-                            @if let Some(ends) = &ends { (confirmation(ends)) }
-                            input type="hidden" name="instance_type" value=(one.name);
-                            input type="hidden" name="quantity" value=(quantity);
-                            button .quiet aria-label={ (label) " of " (one.name) } { (sign) }
-                        }
-                    }
                     span .space {}
                     form .quantity method="post" action=(app.path("/scale")) {
                         input type="hidden" name="instance_type" value=(one.name);
-                        input type="number" name="quantity" min="1" value=(one.quantity) aria-label={ "Instances of " (one.name) } required;
+                        input type="number" name="quantity" min="0" value=(one.quantity) aria-label={ "Instances of " (one.name) } required;
                         " " button .quiet { "Scale" }
                     }
                 }
@@ -280,7 +265,13 @@ fn instance_type(
 }
 
 fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) -> Markup {
+    let label = if instance.is_completed {
+        "completed".to_owned()
+    } else {
+        variant_label(&instance.state)
+    };
     let tone = match instance.state {
+        _ if instance.is_completed => Tone::Off,
         InstanceState::Running if instance.unready.is_some() || instance.is_overloaded => Tone::Odd,
         InstanceState::Running => Tone::Good,
         InstanceState::Failed | InstanceState::Lost => Tone::Bad,
@@ -293,7 +284,7 @@ fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) ->
         tr {
             th scope="row" { a href={ (app.path("/logs")) "?instance=" (instance.id) } { (instance.id) } }
             td {
-                (state(tone, &variant_label(&instance.state)))
+                (state(tone, &label))
                 @if let Some(reason) = instance.unready.as_ref().or(failure) { small { (reason) } }
                 @if instance.restarts > 0 { small { "Restarts: " (instance.restarts) } }
             }

@@ -1,35 +1,33 @@
-//! The top of the overview: the address of an application, and a picture of its parts.
+//! The top of the overview: a picture of an application's parts.
 
 use std::collections::BTreeSet;
 
 use common::api::InstanceTypeView;
 use common::api::applications::ServiceView;
-use common::api::data_copies::CopyKind;
 use common::manifest::service::database;
 use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::fields::joined;
-use crate::labels::{Tone, capitalized, count_running, current, state, time};
-use crate::page::sentence;
+use crate::icons::{icon, release_icon, service_icon};
+use crate::labels::{Tone, current, state, time, type_state};
 
 pub(super) fn parts(app: &ApplicationPage) -> Markup {
     let view = &app.view;
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
     html! {
-        @if let Some(url) = view.urls.first() { p .address { a href=(url) rel="noreferrer" { (url) } } }
-        @if let Some(condition) = view.condition.as_ref().filter(|one| one.state.is_problem()) { p .bad { (sentence(&condition.to_string())) } }
+
         @if !types.is_empty() {
             div .parts {
                 section {
                     h2 { "Domains" }
-                    @for url in &view.urls { a .box href=(app.path("/domains")) { (url.split('/').nth(2).unwrap_or(url)) } }
+                    @for url in &view.urls { a .box href=(url) rel="noreferrer" { (icon("domain")) div { b { (url.split('/').nth(2).unwrap_or(url)) } small { "Opens the application" } } } }
                     @if view.urls.is_empty() { small { "None" } }
                 }
-                section { h2 { "Processes" } @for one in types { (process(one)) } }
+                section { h2 { "Processes" } @for one in types { div .box { (release_icon(current(view))) div { (process(one)) } } } }
                 section {
                     h2 { "Databases and files" }
-                    @for service in &view.services { a .box href=(app.path("/services")) { (data(service)) } }
+                    @for service in &view.services { a .box href=(app.path("/data")) { (service_icon(service)) div { (data(service)) } } }
                     @if view.services.is_empty() { small { "None" } }
                 }
             }
@@ -38,13 +36,6 @@ pub(super) fn parts(app: &ApplicationPage) -> Markup {
 }
 
 fn process(one: &InstanceTypeView) -> Markup {
-    let running = count_running(one);
-    let tone = match running {
-        _ if one.quantity == 0 || one.instances.iter().any(|it| it.is_asleep) => Tone::Off,
-        0 => Tone::Bad,
-        _ if running < one.quantity => Tone::Odd,
-        _ => Tone::Good,
-    };
     let nodes = Vec::from_iter(
         one.instances
             .iter()
@@ -52,12 +43,10 @@ fn process(one: &InstanceTypeView) -> Markup {
             .collect::<BTreeSet<_>>(),
     );
     html! {
-        div .box {
-            b { (one.name) } " " (state(tone, &format!("{running} of {}", one.quantity)))
-            small {
-                @if let Some(image) = &one.image { (image) " " }
-                @if !nodes.is_empty() { "on node " (joined(&nodes, ", ")) }
-            }
+        b { (one.name) } " " (type_state(one))
+        small {
+            @if let Some(image) = &one.image { (image.split('@').next().unwrap_or(image)) " " }
+            @if !nodes.is_empty() { "On node " (joined(&nodes, ", ")) }
         }
     }
 }
@@ -74,15 +63,25 @@ pub(super) fn title(service: &ServiceView) -> &str {
 }
 
 fn data(service: &ServiceView) -> Markup {
-    let (live, copies): (Vec<_>, Vec<_>) = service
-        .copies
-        .iter()
-        .partition(|copy| copy.kind == CopyKind::Live);
     html! {
-        b { (service.name) } " " (title(service)) @if let Some(live) = live.first() { " " (live.location) }
+        b { (service.name) } " " span .hint { (title(service)) }
         @if service.missing.is_some() { " " (state(Tone::Bad, "Data missing")) }
-        @if let Some(copy) = copies.first() {
-            small { (capitalized(&copy.name())) @if let Some(at) = copy.at { " of " (time(at)) } ", " (copy.location) }
-        } @else if !live.is_empty() { small { "No copy yet" } }
+        small { (last_backup(service)) }
     }
+}
+
+/// The time of a service's newest backup, and whether a test has restored it.
+pub(super) fn last_backup(service: &ServiceView) -> Markup {
+    let backups = service
+        .backups
+        .iter()
+        .filter(|backup| !backup.is_replaced_data() && backup.copy.is_none());
+    let Some(last) = backups.max_by_key(|backup| backup.number) else {
+        return html! { @if service.of.is_none() { "No backup yet" } };
+    };
+    let is_tested = service
+        .tests
+        .iter()
+        .any(|test| test.backup == last.number && test.failure.is_none());
+    html! { "Last backup " (time(last.data_time())) @if is_tested { ", tested" } }
 }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::{ApplicationPage, previews};
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, state, time};
-use crate::page::{FormResponse, Page, confirmation, folded, form, page, redirect};
+use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 use crate::pages::entry::random_error;
 use crate::pages::new_application::repository::reason;
 use crate::pages::users::bad_request;
@@ -75,7 +75,9 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
         Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => Ok(page.live(
             "repository",
             html! {
-                p .empty { "No repository is connected. "
+                div .empty {
+                    (crate::icons::icon("gitea"))
+                    h2 { "No repository is connected" }
                     a href={ "/new/repository?update=yes&application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Connect a repository" } " to deploy from it." }
             },
         )),
@@ -117,7 +119,7 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
                     }
                     td {
                         @match (&fetch.error(), fetch.fetched.version) {
-                            (Some(failure), _) => { (state(Tone::Bad, "failed")) div .value { (folded(&reason(failure))) } }
+                            (Some(failure), _) => { (state(Tone::Bad, "failed")) details .folded { summary { "Why" } (reason(failure)) } }
                             (None, Some(version)) => (state(Tone::Good, &format!("release {version}"))),
                             (None, None) => (state(Tone::Good, "done")),
                         }

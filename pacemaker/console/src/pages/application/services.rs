@@ -14,9 +14,9 @@ use common::api::services::{
     BACK_UP, BackupPlan, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN,
     PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
 };
+use common::api::settings::SettingView;
 use common::api::standby::DatabaseActivity;
 use common::api::{NoQuery, NodeEntry, nodes};
-use common::credentials::default_variables;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{FILESYSTEM, runs_in_image};
 use common::node::Role;
@@ -27,21 +27,23 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::parts::title;
-use super::{ApplicationPage, adding, export, redirect_to_job, standby};
+use super::parts::{last_backup, title};
+use super::{ApplicationPage, adding, export, moved_to, redirect_to_job, standby, variables};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::action;
+use crate::fields::{action, empty_state, menu};
+use crate::icons::service_icon;
 use crate::labels::{Tone, pluralize, state, time};
-use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
+use crate::page::{FormResponse, Page, advice, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let one = "/apps/{application}/services/{service}";
     Router::new()
         .route(
             "/apps/{application}/services",
-            page(show).merge(form(adding::create)),
+            moved_to("/data").merge(form(adding::create)),
         )
+        .route("/apps/{application}/data", page(show))
         .route("/apps/{application}/services-of", form(adding::share))
         .route("/apps/{application}/backup-sets", form(back_up_set))
         .route("/apps/{application}/backup-sets/restore", form(restore_set))
@@ -68,12 +70,14 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 type Names = (ApplicationId, ServiceName);
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, sizes, nodes) = tokio::join!(
+    let (app, settings, sizes, nodes) = tokio::join!(
         ApplicationPage::of(&visitor, id),
+        visitor.get(&common::api::settings::LIST, id, &variables::ALL),
         visitor.best_effort(visitor.get(&SIZES, id, &NoQuery {})),
         visitor.get(&nodes::LIST, (), &NoQuery {}),
     );
-    let app = app?;
+    // Viewers get no variables.
+    let (app, settings) = (app?, settings.unwrap_or_default());
     // Moving a service requires the right to see nodes.
     let mut nodes = nodes.unwrap_or_default();
     nodes.retain(|entry| {
@@ -90,15 +94,15 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         .iter()
         .map(|service| standby::activity(&visitor, &app, service));
     let activities = join_all(activities).await;
-    let page = app.page("/services").live(
+    let page = app.page("/data").live(
         "services",
         html! {
             @if app.view.services.is_empty() {
-                p .empty { "No services yet. Add one here or in the manifest." }
+                (empty_state("postgres", "No databases or kept files yet", &html! { "The cluster runs them, and backs them up each day." }))
             }
             (sets(&app))
             @for (service, activity) in app.view.services.iter().zip(&activities) {
-                (card(&app, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref() }, &nodes))
+                (card(&app, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref(), settings: &settings }, &nodes))
             }
         },
     );
@@ -139,17 +143,23 @@ fn sets(app: &ApplicationPage) -> Markup {
     } }
 }
 
-/// The measurements of a service, if there are any.
+/// The facts about a service that its view lacks.
 #[derive(Clone, Copy)]
 struct ServiceFigures<'a> {
     size: Option<&'a u64>,
     activity: Option<&'a DatabaseActivity>,
+    /// The application's variables.
+    settings: &'a [SettingView],
 }
 
 fn card(
     app: &ApplicationPage,
     service: &ServiceView,
-    ServiceFigures { size, activity }: ServiceFigures<'_>,
+    ServiceFigures {
+        size,
+        activity,
+        settings,
+    }: ServiceFigures<'_>,
     nodes: &[NodeEntry],
 ) -> Markup {
     let path = |rest: &str| app.path(&format!("/services/{}/{rest}", service.name));
@@ -157,32 +167,20 @@ fn card(
     html! {
         section .card {
             div .head {
-                h2 { (service.name) }
-                span { (title(service)) }
-                @if let Some(size) = size { span { (ByteSize(*size)) } }
-                @if !service.is_used { span .state .off { "Not used" } }
-                @if let Some(variable) = variable(service) { span .wide { "in " code { (variable) } } }
-                @if let Some(of) = &service.of { span { "from " (of) } }
+                span .symbol { (service_icon(service)) }
+                div {
+                    h2 { (service.name) " " span .hint { (title(service)) @if let Some(size) = size { ", " (ByteSize(*size)) } } }
+                    div .hint { @match &service.of { Some(of) => { "Belongs to " (of) }, None => (last_backup(service)) } }
+                }
+                @if !service.is_used { (state(Tone::Off, "Not used")) }
                 span .space {}
                 @if may_change {
-                    form method="post" action=(path("backup")) { button .quiet { "Back up now" } }
-                    a .button .quiet href=(path("data")) { "Import or go back" }
-                    @let kind = service.kind.as_ref().map_or("", |kind| kind.as_str());
-                    @if !runs_in_image(kind) {
-                        form method="post" action=(path("export")) data-stays { button .quiet { "Download" } }
-                    }
-                    @if kind == FILESYSTEM {
-                        a .button .quiet href=(path("files")) { "Files" }
-                    } @else if !runs_in_image(kind) {
-                        form method="post" action=(path("rotate")) {
-                            (confirmation(&format!("Change the password of {}? The application will restart.", service.name)))
-                            button .quiet { "Change password" }
-                        }
-                    }
+                    form method="post" action=(path("backup")) { button { "Back up now" } }
+                    (menu(service.name.as_str(), &rare_actions(app, service, &path)))
                 }
             }
             @if let Some(reason) = &service.missing {
-                p .trouble { "The data is missing: " (sentence(reason)) }
+                p .trouble { "The data is missing: " (advice(reason, Some(app.view.id))) }
                 @if may_change {
                     @if let Some(source) = service.sources().next() {
                         form method="post" action=(path("restore")) { button { "Restore " (source.name()) } }
@@ -194,11 +192,39 @@ fn card(
                     }
                 }
             }
-            (standby::section(app, service, activity))
+            (standby::section(app, service, activity, &connection(app, service, settings)))
             (task_status(service))
             @for test in &service.tests { (test_restore(test)) }
             (backups(service, &path, may_change))
             @if may_change { (more_actions(service, &path, nodes)) }
+        }
+    }
+}
+
+fn rare_actions(
+    app: &ApplicationPage,
+    service: &ServiceView,
+    path: &impl Fn(&str) -> String,
+) -> Markup {
+    let kind = service.kind.as_ref().map_or("", |kind| kind.as_str());
+    html! {
+        a .button .quiet href=(path("data")) { "Import or restore" }
+        @if !runs_in_image(kind) { form method="post" action=(path("export")) data-stays { button .quiet { "Download the data" } } }
+        @if kind == FILESYSTEM { a .button .quiet href=(path("files")) { "Browse the files" } }
+        @else if !runs_in_image(kind) {
+            (action(&path("rotate"), "Change the password", &format!("Change the password of {}? The application will restart.", service.name), &[]))
+        }
+        (standby::switch(app, service))
+    }
+}
+
+/// The row with the variable in which programs find a service, and its value.
+fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Markup {
+    let source = Some(format!("service {}", service.name));
+    let own = settings.iter().filter(|setting| setting.source == source);
+    html! {
+        @if let Some(setting) = own.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
+            dt { "Connection" } dd { code { (setting.name) } " " (variables::value(app, setting)) }
         }
     }
 }
@@ -218,17 +244,12 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                         }
                     }
                     td { (time(backup.data_time())) @if let Some(location) = &backup.location { " " span .hint { (location) } } } td .wide { (ByteSize(backup.size).to_string()) }
-                    td .actions { @if may_change {
-                        @if !backup.is_replaced_data() && backup.copy.is_none() {
-                            form method="post" action=(own("download")) data-stays { button .quiet { "Download" } }
-                        }
-                        (action(&own("delete"), "Delete", &format!("Delete backup {} of {}?", backup.number, service.name), &[]))
-                        form method="post" action=(path("restore")) {
-                            (confirmation(&format!("Replace all data in {} with backup {}? What is replaced is kept as a backup for a week.", service.name, backup.number)))
-                            input type="hidden" name="backup" value=(backup.number);
-                            button .quiet .danger data-confirm={ "Replace the data in " (service.name) } { "Restore" }
-                        }
-                    } }
+                    td .actions { @if may_change { (menu(&format!("backup {}", backup.number), &html! {
+                            @let question = format!("Replace all data in {} with backup {}? What is replaced is kept as a backup for a week.", service.name, backup.number);
+                            (action(&path("restore"), "Restore", &question, &[("backup", &backup.number.to_string())]))
+                            @if !backup.is_replaced_data() && backup.copy.is_none() { form method="post" action=(own("download")) data-stays { button .quiet { "Download" } } }
+                            (action(&own("delete"), "Delete", &format!("Delete backup {} of {}?", backup.number, service.name), &[]))
+                    })) } }
                 }
             } } }
         }
@@ -297,12 +318,6 @@ fn more_actions(
     }
 }
 
-/// The environment variable in which programs expect the URL of the first service of this kind.
-fn variable(service: &ServiceView) -> Option<&'static str> {
-    let mut defaults = default_variables(service.kind.as_ref()?.as_str());
-    defaults.find(|name| name.ends_with("_URL"))
-}
-
 /// The backup, restore or move that is in progress, or the result of the last one.
 fn task_status(service: &ServiceView) -> Markup {
     let label = service.under_way.map(|order| match order {
@@ -311,12 +326,11 @@ fn task_status(service: &ServiceView) -> Markup {
         OrderView::Move => "Moving the data…",
     });
     html! {
-        @if let Some(job) = service.job { p { a href={ "/jobs/" (job) } { "Follow or abort job " (job) } } }
+        @if let Some(job) = service.job { p { a href={ "/jobs/" (job) } { "View progress" } } }
         @match (label, &service.ended) {
             (Some(label), _) => p { (state(Tone::Busy, label)) },
             (None, Some(EndedOrder { failure: Some(failure), .. })) => p .trouble { (sentence(failure)) },
-            (None, Some(ended)) => p .hint { "Last backup, restore or move: " (time(ended.at)) },
-            (None, None) => {},
+            (None, _) => {},
         }
     }
 }
@@ -329,11 +343,6 @@ fn test_restore(test: &TestRestore) -> Markup {
     html! {
         @if let Some(reason) = &test.failure {
             p .trouble { (label) " " (test.backup) " failed " (time(test.at)) ": " (reason) }
-        } @else {
-            p .hint {
-                (label) " " (test.backup) " succeeded " (time(test.at))
-                @if let Some(contents) = &test.contents { ": " (contents) }
-            }
         }
     }
 }
@@ -344,7 +353,7 @@ fn is_on_a_node(service: &ServiceView) -> bool {
 }
 
 fn redirect_back(id: ApplicationId) -> PageResult<FormResponse> {
-    redirect(format!("/apps/{id}/services"))
+    redirect(format!("/apps/{id}/data"))
 }
 
 async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {

@@ -1,5 +1,6 @@
 //! The standby of a service, and the sessions of a database: a part of each service's card.
 
+use crate::fields::action;
 use common::api::NoQuery;
 use common::api::applications::ServiceView;
 use common::api::data_copies::CopyKind;
@@ -39,13 +40,8 @@ pub(super) fn section(
     app: &ApplicationPage,
     service: &ServiceView,
     activity: Option<&DatabaseActivity>,
+    first_rows: &Markup,
 ) -> Markup {
-    let path = app.path(&format!("/services/{}/standby", service.name));
-    let may_change = app.may_change()
-        && service
-            .copies
-            .iter()
-            .any(|copy| copy.kind == CopyKind::Live && !copy.nodes.is_empty());
     html! {
         @if let Some(standby) = &service.standby {
             p {
@@ -61,12 +57,13 @@ pub(super) fn section(
             }
         }
         dl .facts {
-            @for copy in service.best_copies() {
-                dt { (capitalized(&copy.name())) }
+            (first_rows)
+            @for copy in service.best_copies().into_iter().filter(|copy| copy.kind != CopyKind::Backup) {
+                dt { @match copy.kind { CopyKind::Standby => "Standby", CopyKind::Archive => "Continuous backup", CopyKind::Live | CopyKind::Backup => "Location" } }
                 dd { (capitalized(&copy.location.to_string())) @if let Some(at) = copy.at { ", from " (time(at)) } }
             }
             @if let Some(activity) = activity {
-                dt { "Connections" }
+                dt { "Sessions" }
                 dd {
                     (activity.connections) " of " (activity.connections_max)
                     @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag)) " left to apply" }
@@ -82,16 +79,20 @@ pub(super) fn section(
                 } }
             }
         }
-        @if may_change {
-            form method="post" action=(path) {
-                input type="hidden" name="wanted" value=(service.standby.is_none());
-                @if service.standby.is_some() {
-                    (confirmation(&format!("Remove the standby of {}? It will no longer survive the loss of its machine.", service.name)))
-                    button .quiet { "Remove standby" }
-                } @else {
-                    button .quiet { "Add standby" }
-                }
-            }
+    }
+}
+
+/// The button that adds or removes the standby.
+pub(super) fn switch(app: &ApplicationPage, service: &ServiceView) -> Markup {
+    let path = app.path(&format!("/services/{}/standby", service.name));
+    let question = format!(
+        "Remove the standby of {}? It will no longer survive the loss of its machine.",
+        service.name
+    );
+    html! {
+        @if service.standby.is_some() { (action(&path, "Remove the standby", &question, &[("wanted", "false")])) }
+        @else if service.copies.iter().any(|copy| copy.kind == CopyKind::Live && !copy.nodes.is_empty()) {
+            (action(&path, "Add a standby", "", &[("wanted", "true")]))
         }
     }
 }
@@ -103,7 +104,7 @@ pub(super) async fn set(
 ) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&SET, names, &request).await?;
-    redirect(format!("/apps/{id}/services"))
+    redirect(format!("/apps/{id}/data"))
 }
 
 pub(super) async fn take_over(
@@ -113,5 +114,5 @@ pub(super) async fn take_over(
 ) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&TAKE_OVER, names, &()).await?;
-    redirect(format!("/apps/{id}/services"))
+    redirect(format!("/apps/{id}/data"))
 }

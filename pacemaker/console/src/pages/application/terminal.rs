@@ -44,6 +44,10 @@ const QUEUED_KEYS: usize = 64;
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/terminal", page(show))
+        .route(
+            "/apps/{application}/run",
+            crate::page::form(super::run::start),
+        )
         .route("/apps/{application}/terminal/socket", get(connect))
 }
 
@@ -83,6 +87,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         }
         p .hint { "Shift+Tab leaves the terminal. The command ends when you leave this page." }
         noscript { p .note { "The terminal needs JavaScript." } }
+        (super::run::section(&app, version))
     }))
 }
 

@@ -4,15 +4,15 @@ use std::cmp::Reverse;
 
 use common::api::changes::{self, ChangeFilter};
 use common::api::crons::{RUNS, RunFilter};
-use common::api::{ApplicationView, CronRunState, CronRunView, VersionAction, VersionView};
-use common::job::{Job, JobKind, JobState};
+use common::api::{ApplicationView, CronRunState, CronRunView, JobFilter};
+use common::job::{Job, JobState};
 use common::time::Timestamp;
 use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Tone, author, has_crashed, time};
-use crate::page::{EMPTY, confirmation, folded, sentence};
+use crate::page::{advice, folded, sentence};
 use crate::pages::jobs::{title, tone_of};
 
 /// The number of events to show, and to read from each source.
@@ -27,7 +27,6 @@ struct TimelineEvent {
     by: Option<String>,
     /// The event and its reason.
     text: Markup,
-    action: Markup,
 }
 
 impl TimelineEvent {
@@ -38,7 +37,6 @@ impl TimelineEvent {
             tone: Tone::Bad,
             by: None,
             text,
-            action: EMPTY,
         }
     }
 }
@@ -55,33 +53,45 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
         limit: Some(RUNS_SEARCHED),
         ..RunFilter::default()
     };
-    let (changes, runs) = tokio::join!(
+    let with_commands = JobFilter {
+        application: Some(id),
+        limit: Some(RUNS_SEARCHED),
+        runs: Some(true),
+        ..JobFilter::default()
+    };
+    let (all_jobs, changes, runs) = tokio::join!(
+        visitor.get(&common::api::jobs::LIST, (), &with_commands),
         visitor.get(&changes::LIST, (), &changes),
         visitor.get(&RUNS, id, &runs),
     );
     let is_complete = changes.is_ok() && runs.is_ok();
     let mut events: Vec<_> = jobs.iter().map(|job| job_event(app, job)).collect();
-    // A command that starts a job has the same time as that job, which says more.
+    // A command that starts a job has the same time as that job, which says more. One-off commands are left out.
+    let all_jobs = all_jobs.unwrap_or_default();
     let changes = changes.into_iter().flatten();
-    let changes = changes.filter(|change| jobs.iter().all(|job| job.created != change.at));
+    let changes = changes.filter(|change| {
+        jobs.iter()
+            .chain(&all_jobs)
+            .all(|job| job.created != change.at)
+    });
     events.extend(changes.map(|change| TimelineEvent {
         at: change.at,
         tone: Tone::Off,
         text: folded(&change.text),
         by: Some(change.by),
-        action: EMPTY,
     }));
     events.extend(crashes(&app.view));
     events.extend(failed_runs(app, &runs.unwrap_or_default()));
     events.sort_by_key(|event| Reverse(event.at));
+    // A change that is repeated, as by a second attempt, is one event.
+    events.dedup_by(|earlier, later| earlier.text.0 == later.text.0);
     events.truncate(EVENTS_SHOWN.into());
     html! {
         @if !events.is_empty() {
             h2 { "Timeline" }
-            ol .timeline { @for event in &events {
+            ol .entries .timeline { @for event in &events {
                 li .(event.tone.class()) {
                     div .what { (event.text) }
-                    (event.action)
                     small .when { (time(event.at)) @if let Some(by) = &event.by { " by " (author(by)) } }
                 }
             } }
@@ -95,58 +105,21 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
     let version = view.versions.iter().find(|one| one.id == job.version);
     let created = version.filter(|version| version.created == job.created);
     let (tone, outcome) = tone_of(job.state);
-    let is_switch = matches!(
-        job.kind,
-        JobKind::Deploy | JobKind::Promote | JobKind::Rollback
-    );
-    let reached = version.filter(|_| is_switch && job.state == JobState::Succeeded);
     let text = html! {
-        a href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
+        a .row href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
         @if job.state != JobState::Succeeded { " " span .(tone.class()) { (outcome.to_lowercase()) } }
         @if let Some(version) = created {
             @if version.repeats.is_some() { small { "Release " (version.number) } }
             @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
             @if let Some(reason) = &version.retreat { small { "Release " (version.number) " was rolled back automatically: " (reason) } }
         }
-        @if let Some(failure) = &job.failure { small { (sentence(&failure.message)) } }
+        @if let Some(failure) = &job.failure { small { (advice(&failure.message, Some(view.id))) } }
     };
     TimelineEvent {
         at: job.created,
         tone,
         by: job.by.clone(),
         text,
-        action: reached.map_or(EMPTY, |version| roll_back(app, version)),
-    }
-}
-
-/// The menu that returns to a version, if that version has worked.
-fn roll_back(app: &ApplicationPage, version: &VersionView) -> Markup {
-    let has_worked = !version.is_untried && version.retreat.is_none();
-    if !app.may_change() || version.is_current || !has_worked {
-        return EMPTY;
-    }
-    let number = version.number;
-    // A rollback runs no release commands, but can only return to the previous version.
-    let action = if app.view.previous == Some(number) && app.view.weight.is_none() {
-        "/rollback".to_owned()
-    } else {
-        format!("/versions/{number}/{}", VersionAction::Promote)
-    };
-    html! {
-        details .menu name="timeline" {
-            summary aria-label={ "Actions for release " (number) } { "⋯" }
-            div {
-                form method="post" action=(app.path(&action)) {
-                    (confirmation(&format!("Roll back to release {number} and its settings?")))
-                    button .quiet { "Roll back to here" }
-                }
-                form method="post" action=(app.path("/code-rollback")) {
-                    (confirmation(&format!("Run the code of release {number} with the current settings?")))
-                    input type="hidden" name="release" value=(number);
-                    button .quiet { "Roll back only the code" }
-                }
-            }
-        }
     }
 }
 

@@ -1,227 +1,241 @@
-//! The variables of an application. Each change creates a release.
+//! The variables of an application. They are edited in place, and all changes become one release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::{Path, Query};
+use axum::routing::post;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
+    CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView,
 };
 use common::credentials::platform_variables;
-use common::id::{ApplicationId, ApplicationName, InstanceTypeName};
-use common::secret::Secret;
-use common::settings::VariableNameError;
-use http::StatusCode;
+use common::id::{ApplicationId, InstanceTypeName};
+use common::secret::{Secret, is_secret_name};
 use maud::{Markup, html};
 use node::dotenv;
 use serde::Deserialize;
 
-use super::{ApplicationPage, redirect_to_job};
+use super::{ApplicationPage, moved_to, redirect_to_job};
 use crate::Console;
-use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::labels::current;
-use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
+use crate::api_calls::{PageResult, Visitor};
+use crate::fields::{field, invalid, parse, table};
+use crate::labels::{current, non_empty};
+use crate::page::{FormResponse, Page, form, page, redirect};
+
+/// All variables, also those of the manifest, the workspace and services.
+pub(super) const ALL: SettingFilter = SettingFilter {
+    release: None,
+    inherited: Some(true),
+};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route(
-            "/apps/{application}/settings",
+            "/apps/{application}/variables",
             page(show).merge(form(change)),
         )
-        .route("/apps/{application}/settings/file", form(set_all))
+        .route(
+            "/apps/{application}/settings",
+            moved_to("/variables").merge(form(change)),
+        )
+        .route("/apps/{application}/variables/reveal", post(reveal))
 }
 
-/// The variable to edit.
+/// The variable that advice has named.
 #[derive(Clone, Debug, Default, Deserialize)]
-struct EditQuery {
+struct Wanted {
     #[serde(default)]
     name: String,
-    #[serde(default)]
-    instance_type: String,
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, chosen: EditQuery) -> PageResult<Page> {
-    let filter = SettingFilter {
-        release: None,
-        inherited: Some(true),
-    };
-    let (app, settings) = tokio::join!(
+async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult<Page> {
+    let (app, all) = tokio::join!(
         ApplicationPage::of(&visitor, id),
-        visitor.get(&LIST, id, &filter),
+        visitor.get(&LIST, id, &ALL)
     );
-    let (app, settings) = (app?, settings?);
-    let existing = settings.iter().find(|setting| {
-        let instance_type = setting.instance_type.as_ref();
-        let instance_type = instance_type.map_or("", InstanceTypeName::as_str);
-        setting.name.as_str() == chosen.name && instance_type == chosen.instance_type
-    });
-    let value = existing.and_then(|setting| setting.value.as_deref());
-    let is_secret = existing.is_some_and(|setting| setting.value.is_none());
-    Ok(app
-        .page("/settings")
-        .fixed(html! {
-            h2 #set { "Set a variable" }
-            form .fields .across method="post" action=(app.path("/settings")) {
-                label { "Name" input name="name" value=(chosen.name) autocapitalize="characters" autocomplete="off" spellcheck="false" required; }
-                label { "Value" textarea name="value" rows="1" autocomplete="off" spellcheck="false" { (value.unwrap_or_default()) } }
-                (types(&app, &chosen.instance_type))
-                label .check { input type="checkbox" name="secret" value="yes" checked[is_secret]; "Secret (cannot be viewed after saving)" }
-                div .actions { button .main { "Save" } span .hint { "This makes a new release, which you can roll back." } }
-            }
-            details .below {
-                summary { "Set several variables with one restart" }
-                form .fields method="post" action=(app.path("/settings/file")) {
-                    label { span { "One variable per line, as in a " code { ".env" } " file" }
-                        textarea name="text" rows="8" placeholder="LOG_LEVEL=debug" autocomplete="off" spellcheck="false" required {} }
-                    label .check { input type="checkbox" name="secret" value="yes" checked; "Secrets (cannot be viewed after saving)" }
-                    button .main { "Save all" }
+    let (app, all) = (app?, all?);
+    let (own, inherited): (Vec<_>, Vec<_>) =
+        all.iter().partition(|setting| setting.source.is_none());
+    let own: Vec<_> = own
+        .into_iter()
+        .map(|setting| editable_row(&app, setting))
+        .collect();
+    let inherited = inherited.into_iter().map(|setting| html! { (heading(setting)) td .value { (value(&app, setting)) } td { (setting.describe_source(&all)) } });
+    let platform = platform_variables(&all).map(|(name, description)| html! { th scope="row" { code { (name) } } td .hint { (description) } td { "platform" } });
+    let others: Vec<_> = inherited.chain(platform).collect();
+    let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
+    let choices = types
+        .iter()
+        .map(|spec| (spec.name.as_str(), spec.name.as_str()));
+    Ok(app.page("/variables").live("variables", html! {
+        form .stack method="post" action=(app.path("/variables")) {
+            (table(&["Variable", "Value", "Remove"], &own, "No variables of your own yet. Add the first below."))
+            section .card {
+                h2 { "Add" }
+                div .fields .across {
+                    (field("Name", "name").value(&wanted.name).placeholder("LOG_LEVEL"))
+                    (field("Value", "value").lines(1))
+                    @if types.len() > 1 { (field("Process", "instance_type").choice([("", "All")].into_iter().chain(choices))) }
+                    div .whole { (field("Secret: only shown on request, and masked in logs", "secret").checkbox()) }
+                    details .whole {
+                        summary { "Paste a .env file" }
+                        div .fields .across {
+                            div .whole { (field("One variable per line", "text").lines(6).placeholder("LOG_LEVEL=debug")) }
+                            (field("Store them as secrets", "are_secrets").value("yes").checkbox())
+                        }
+                    }
                 }
             }
-            h2 { "Variables" }
-        })
-        .live("settings", list(&app, &settings))
-        )
+            div .actions { button .main { "Apply" } span .hint { "All changes become one release, which you can roll back." } }
+        }
+        details .below { summary { "From the project, its databases and the platform (" (others.len()) ")" } (table(&["Variable", "Value", "Source"], &others, "")) }
+    }))
 }
 
-fn types(app: &ApplicationPage, chosen: &str) -> Markup {
-    let types = current(&app.view).map(|version| version.instance_types.as_slice());
-    let types = types.unwrap_or_default();
+/// The end of the names of a setting's fields.
+fn key(setting: &SettingView) -> String {
+    format!(
+        "{}/{}",
+        setting
+            .instance_type
+            .as_ref()
+            .map_or("", InstanceTypeName::as_str),
+        setting.name
+    )
+}
+
+fn heading(setting: &SettingView) -> Markup {
+    html! { th scope="row" { code { (setting.name) } @if let Some(only) = &setting.instance_type { small { "only " (only) } } } }
+}
+
+fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
+    let (key, text) = (key(setting), setting.value.as_deref());
     html! {
-        label { "Instance type" select name="instance_type" {
-            option value="" { "All" }
-            @for one in types { option value=(one.name) selected[one.name.as_str() == chosen] { (one.name) } }
+        (heading(setting))
+        td { div .editor {
+            // Browsers drop the first line break.
+            textarea name={ "value:" (key) } rows="1" aria-label={ "Value of " (setting.name) } autocomplete="off" spellcheck="false"
+                placeholder=[text.is_none().then_some("Secret: stays unless you replace it")] { "\n" (text.unwrap_or_default()) }
+            @match text { Some(text) => input type="hidden" name={ "was:" (key) } value=(text);, None => (value(app, setting)) }
         } }
+        td { input type="checkbox" name={ "remove:" (key) } aria-label={ "Remove " (setting.name) }; }
     }
 }
 
-fn list(app: &ApplicationPage, settings: &[SettingView]) -> Markup {
+/// A value to copy. For a secret, it is a button that fetches the value, which the audit log records.
+pub(super) fn value(app: &ApplicationPage, setting: &SettingView) -> Markup {
+    let request = RevealRequest {
+        name: setting.name.clone(),
+        instance_type: setting.instance_type.clone(),
+    };
+    let path = app.path(&format!(
+        "/variables/reveal?{}",
+        serde_urlencoded::to_string(request).unwrap_or_default()
+    ));
     html! {
-        @if settings.is_empty() { p .empty { "No variables yet, except those of the platform." } }
-        table .rows {
-            thead { tr { th { "Variable" } th { "Value" } th { "Source" } th { span .unseen { "Actions" } } } }
-            tbody { @for setting in settings {
-                tr {
-                    th scope="row" {
-                        code { (setting.name) }
-                        @if let Some(one) = &setting.instance_type { small { "only " (one) } }
-                    }
-                    td .value { @match &setting.value { Some(value) => code { (value) }, None => em { "secret" } } }
-                    td { (setting.describe_source(settings)) }
-                    td .actions { @if setting.source.is_none() {
-                        a .button .quiet href=(to_change(setting)) { "Edit" }
-                        form method="post" action=(app.path("/settings")) {
-                            (confirmation(&format!("Remove {}?", setting.name)))
-                            input type="hidden" name="name" value=(setting.name);
-                            input type="hidden" name="instance_type" value=[setting.instance_type.as_ref()];
-                            input type="hidden" name="remove" value="yes";
-                            button .quiet { "Remove" }
-                        }
-                    } }
-                }
-            }
-            @for (name, description) in platform_variables(settings) {
-                tr {
-                    th scope="row" { code { (name) } }
-                    td .value { em { (description) } }
-                    td { "platform" }
-                    td .actions {}
-                }
-            } }
+        @match &setting.value {
+            Some(text) => code data-copy { (text) },
+            None => button .quiet type="button" data-reveal=(path) aria-label={ "Reveal " (setting.name) } { "Reveal" },
         }
     }
 }
 
-/// The query that opens this page with the variable in the form.
-fn to_change(setting: &SettingView) -> String {
-    let instance_type = setting.instance_type.as_ref();
-    let query = [
-        ("name", setting.name.as_str()),
-        (
-            "instance_type",
-            instance_type.map_or("", InstanceTypeName::as_str),
-        ),
-    ];
-    format!(
-        "?{}#set",
-        serde_urlencoded::to_string(query).unwrap_or_default()
-    )
+async fn reveal(
+    visitor: Visitor,
+    Path(id): Path<ApplicationId>,
+    Query(request): Query<RevealRequest>,
+) -> PageResult<String> {
+    Ok(visitor
+        .change(&REVEAL, id, &request)
+        .await?
+        .value
+        .reveal()
+        .to_owned())
 }
 
+/// The fields of the form.
 #[derive(Deserialize)]
-struct File {
-    text: String,
-    #[serde(default)]
-    secret: Option<String>,
+#[serde(transparent)]
+struct Edits(BTreeMap<String, String>);
+
+impl Edits {
+    /// Browsers send line breaks as CRLF.
+    fn text(&self, name: &str) -> String {
+        self.0
+            .get(name)
+            .map(|text| text.replace("\r\n", "\n"))
+            .unwrap_or_default()
+    }
+
+    /// The change in a setting's row. It is compared with what the page showed, so it undoes no colleague's change.
+    fn of_row(&self, setting: &SettingView) -> Option<SettingChange> {
+        let key = key(setting);
+        let (typed, is_removed) = (
+            self.text(&format!("value:{key}")),
+            self.0.contains_key(&format!("remove:{key}")),
+        );
+        (is_removed || typed != self.text(&format!("was:{key}"))).then(|| SettingChange {
+            name: setting.name.clone(),
+            instance_type: setting.instance_type.clone(),
+            value: (!is_removed).then(|| Secret::new(typed)),
+            is_secret: setting.value.is_none(),
+        })
+    }
+
+    /// The added and the pasted variables. A secret stays one, and an empty value does not replace it.
+    fn additions(&self, known: &[SettingView]) -> PageResult<Vec<SettingChange>> {
+        let pasted = dotenv::parse(&self.text("text"))
+            .map_err(invalid)?
+            .variables
+            .into_iter();
+        let mut all: Vec<_> = pasted
+            .map(|(name, value)| (name, None, value, "are_secrets"))
+            .collect();
+        if let Some(name) = non_empty(&self.text("name")) {
+            let instance_type = non_empty(&self.text("instance_type"))
+                .map(parse)
+                .transpose()?;
+            all.push((parse(name)?, instance_type, self.text("value"), "secret"));
+        } else if !self.text("value").is_empty() {
+            return Err(invalid("the new variable has no name"));
+        }
+        let changes = all
+            .into_iter()
+            .filter_map(|(name, instance_type, value, checkbox)| {
+                let is_same = |setting: &&SettingView| {
+                    setting.name == name && setting.instance_type == instance_type
+                };
+                let was_secret = known
+                    .iter()
+                    .find(is_same)
+                    .is_some_and(|setting| setting.value.is_none());
+                let is_secret =
+                    was_secret || self.0.contains_key(checkbox) || is_secret_name(name.as_str());
+                (!was_secret || !value.is_empty()).then(|| SettingChange {
+                    name,
+                    instance_type,
+                    value: Some(Secret::new(value)),
+                    is_secret,
+                })
+            });
+        Ok(changes.collect())
+    }
 }
 
-async fn set_all(visitor: Visitor, id: ApplicationId, file: File) -> PageResult<FormResponse> {
+async fn change(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
-    let found = dotenv::parse(&file.text).map_err(|error| bad_request(&error))?;
-    let changes = found
-        .variables
-        .into_iter()
-        .map(|(name, value)| SettingChange {
-            name,
-            instance_type: None,
-            value: Some(Secret::new(value)),
-            is_secret: file.secret.is_some(),
-        });
-    apply(&visitor, &app, changes.collect()).await
-}
-
-fn bad_request(reason: &impl ToString) -> Refusal {
-    Refusal::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "Could not save the variables.",
-        reason.to_string(),
-    )
-}
-
-#[derive(Deserialize)]
-struct Change {
-    name: String,
-    #[serde(default)]
-    value: String,
-    #[serde(default)]
-    instance_type: String,
-    #[serde(default)]
-    secret: Option<String>,
-    #[serde(default)]
-    remove: Option<String>,
-}
-
-async fn change(visitor: Visitor, id: ApplicationId, change: Change) -> PageResult<FormResponse> {
-    let app = ApplicationPage::of(&visitor, id).await?;
-    let instance_type = match change.instance_type.as_str() {
-        "" => None,
-        name => Some(InstanceTypeName::parse(name).map_err(|error| bad_request(&error))?),
-    };
-    let name = change.name.trim().parse();
-    let name = name.map_err(|error: VariableNameError| bad_request(&error))?;
-    let setting = SettingChange {
-        name,
-        instance_type,
-        // Browsers send line breaks as CRLF.
-        value: change
-            .remove
-            .is_none()
-            .then(|| Secret::new(change.value.replace("\r\n", "\n"))),
-        is_secret: change.secret.is_some(),
-    };
-    apply(&visitor, &app, vec![setting]).await
-}
-
-async fn apply(
-    visitor: &Visitor,
-    app: &ApplicationPage,
-    changes: Vec<SettingChange>,
-) -> PageResult<FormResponse> {
+    let known = visitor.get(&LIST, id, &SettingFilter::default()).await?;
+    let rows = known.iter().filter_map(|setting| edits.of_row(setting));
     let request = ChangeSettings {
         workspace: app.view.workspace.clone(),
-        application: ApplicationName::parse(&app.view.name).map_err(|error| bad_request(&error))?,
-        changes,
+        application: parse(&app.view.name)?,
+        changes: rows.chain(edits.additions(&known)?).collect(),
     };
-    match visitor.change(&CHANGE, (), &request).await?.job {
-        Some(started) => redirect_to_job(&started),
-        None => redirect(app.path("/settings")),
+    if !request.changes.is_empty()
+        && let Some(started) = visitor.change(&CHANGE, (), &request).await?.job
+    {
+        return redirect_to_job(&started);
     }
+    redirect(app.path("/variables"))
 }

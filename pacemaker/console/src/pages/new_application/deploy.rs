@@ -6,18 +6,30 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::response::Response;
 use common::api::applications::LIST;
+use common::api::comparison::Difference;
 use common::api::documents::{APPLY, ApplyRequest, Document, EXPORT};
-use common::api::{ApplicationFilter, ApplicationView};
-use common::id::{ApplicationName, WorkspaceStub};
+use common::api::stories::JobStory;
+use common::api::{ApplicationFilter, JobFilter, jobs};
+use common::id::{ApplicationName, JobId, WorkspaceStub};
+use common::repository::FetchError;
+use maud::{Markup, Render as _, html};
 use serde::Deserialize;
 
-use super::{ANSWER, Source, repository};
+use super::{ANSWER, Source, plan, repository};
 use crate::api_calls::{PageResult, Visitor};
-use crate::commands::{ByteStream, Step, Transcript, bytes_of, collect, read_upload, respond};
-use crate::fields::{invalid, optional, parse};
+use crate::commands::{
+    ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload,
+    respond,
+};
+use crate::fields::{invalid, optional, parse, stored_command};
+use crate::page::EMPTY;
+use crate::page::review::{confirm_button, effects};
 
 /// The type that corrections apply to.
 const WEB: &str = "web";
+
+/// The fields that correct a plan.
+const CORRECTIONS: [&str; 4] = ["command", "port", "database", "variables"];
 
 /// The fields of a form by name.
 #[derive(Clone, Default, Deserialize)]
@@ -36,15 +48,15 @@ impl FormValues {
 }
 
 /// A form that was sent.
-pub(super) struct Submission {
-    source: Source,
+pub(in crate::pages) struct Submission {
+    pub(super) source: Source,
     pub(super) workspace: WorkspaceStub,
     pub(super) name: ApplicationName,
     pub(super) values: FormValues,
 }
 
 pub(super) async fn deploy(
-    visitor: Visitor,
+    mut visitor: Visitor,
     Path(source): Path<Source>,
     body: Body,
 ) -> PageResult<Response> {
@@ -57,12 +69,24 @@ pub(super) async fn deploy(
         workspace: parse(values.get("workspace"))?,
         values,
     };
-    let (finder, filter) = (visitor.clone(), form.filter());
-    let link = async move {
-        let view = finder.get(&LIST, (), &filter).await.ok()?.pop()?;
-        Some((format!("/apps/{}", view.id), "Open the application"))
-    };
-    Ok(respond(visitor, |output| form.run(output, file), link))
+    form.values
+        .get("confirms")
+        .clone_into(&mut visitor.consent.confirms);
+    Ok(respond(&visitor.clone(), async move {
+        match form.run(&visitor, file).await {
+            Err(failure) => Ok(form.explain(&failure)),
+            done => done,
+        }
+    }))
+}
+
+/// The part of a result of `pm` that a page needs.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Deployed {
+    job: Option<JobId>,
+    #[serde(flatten)]
+    story: JobStory,
 }
 
 impl Submission {
@@ -78,26 +102,120 @@ impl Submission {
         Step::new(words).option("workspace", self.workspace.as_str())
     }
 
-    async fn run(self, output: Transcript, file: ByteStream) -> PageResult<()> {
-        let existing = output.visitor.get(&LIST, (), &self.filter()).await?.pop();
-        self.check(existing.as_ref().is_some_and(|one| one.current.is_some()))?;
-        if self.values.has("plan") || self.values.has("update") {
-            return self.deploy(&output, file, existing).await;
+    async fn run(&self, visitor: &Visitor, file: ByteStream) -> CommandResult<Outcome> {
+        let existing = visitor.get(&LIST, (), &self.filter()).await?.pop();
+        self.check(existing.as_ref().is_some_and(|view| view.current.is_some()))?;
+        if self.values.has("plan") {
+            let story = visitor
+                .ask_pm::<Deployed>(self.command(visitor, file).await?)
+                .await?
+                .story;
+            return Ok(Outcome::Show(self.show_plan(&story, &EMPTY)));
+        } else if !self.values.has("update") {
+            self.store_overrides(visitor, existing.is_some()).await?;
+            self.store_needs(visitor).await?;
         }
-        self.store_overrides(&output.visitor, existing.is_some())
-            .await?;
-        self.store_needs(&output).await?;
-        let deployed = self.deploy(&output, file, existing).await;
-        self.check_type(&output).await.and(deployed)
+        let before = self.newest_job(visitor).await?;
+        // `pm` continues after the job has begun: it visits the application, and keeps its first databases.
+        let mut work = if self.source == Source::Repository {
+            tokio::spawn(repository::deploy(
+                visitor.clone(),
+                repository::connection(self, visitor, existing.as_ref()).await?,
+                existing.is_none(),
+            ))
+        } else {
+            let (runner, step) = (visitor.clone(), self.command(visitor, file).await?);
+            tokio::spawn(async move { runner.ask_pm::<Deployed>(step).await })
+        };
+        let mut changes = visitor.console.changes.clone();
+        loop {
+            let ended = tokio::select! {
+                ended = &mut work => Some(ended.map_err(invalid)?),
+                Ok(()) = changes.changed() => None,
+            };
+            let begun = self
+                .newest_job(visitor)
+                .await?
+                .filter(|job| Some(*job) > before);
+            let job = match ended {
+                Some(Err(failure)) if begun.is_none() => return Err(failure),
+                Some(Ok(Deployed { job: None, .. })) if begun.is_none() => {
+                    return Ok(Outcome::Show(
+                        html! { p .note { "Nothing has changed: this is deployed already." } },
+                    ));
+                }
+                Some(Ok(deployed)) => deployed.job.or(begun),
+                Some(Err(_)) | None => begun,
+            };
+            if let Some(job) = job {
+                return Ok(Outcome::Go(format!("/jobs/{job}")));
+            }
+        }
     }
 
-    async fn deploy(
-        &self,
-        output: &Transcript,
-        file: ByteStream,
-        existing: Option<ApplicationView>,
-    ) -> PageResult<()> {
-        let (visitor, values, name) = (&output.visitor, &self.values, self.name.as_str());
+    async fn newest_job(&self, visitor: &Visitor) -> PageResult<Option<JobId>> {
+        let Some(view) = visitor.get(&LIST, (), &self.filter()).await?.pop() else {
+            return Ok(None);
+        };
+        let filter = JobFilter {
+            application: Some(view.id),
+            limit: Some(1),
+            ..JobFilter::default()
+        };
+        Ok(visitor
+            .get(&jobs::LIST, (), &filter)
+            .await?
+            .pop()
+            .map(|job| job.id))
+    }
+
+    /// The warnings to confirm, or a failure with the fields that may correct it.
+    fn explain(&self, failure: &CommandFailure) -> Outcome {
+        let story = JobStory {
+            comparison: failure.comparison.clone(),
+            ..JobStory::default()
+        };
+        Outcome::Show(if !story.comparison.is_empty() {
+            self.show_plan(
+                &story,
+                &html! { p { "Nothing is deployed until you confirm this." } },
+            )
+        } else if self.is_correctable()
+            && !failure.code.is_empty()
+            && failure.code != FetchError::ACCESS_REFUSED
+        {
+            self.show_plan(&story, &failure.render())
+        } else {
+            // Corrections that were typed stay.
+            html! { (failure) @for name in CORRECTIONS { input type="hidden" name=(name) value=(self.values.get(name)); } }
+        })
+    }
+
+    /// True for a new application from a source that has a plan.
+    fn is_correctable(&self) -> bool {
+        !self.values.has("update") && self.source != Source::Catalog
+    }
+
+    fn show_plan(&self, story: &JobStory, first: &Markup) -> Markup {
+        let has_changes =
+            self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
+        html! {
+            (first)
+            section .card {
+                h2 { "Plan" }
+                (plan::rows(&story.plan, None, self.is_correctable().then_some(self)))
+                @if has_changes { (effects(&story.comparison)) }
+                div .actions {
+                    (confirm_button(&story.comparison, "Deploy"))
+                    button name="plan" value="yes" { "Update the plan" }
+                }
+            }
+        }
+    }
+
+    /// The command that deploys, or shows the plan.
+    async fn command(&self, visitor: &Visitor, file: ByteStream) -> PageResult<Step> {
+        let (values, name) = (&self.values, self.name.as_str());
         let mode = if values.has("plan") {
             "--dry-run"
         } else {
@@ -107,13 +225,12 @@ impl Submission {
         let deploy_files = |files| {
             let step = self.step(&["deploy", mode]).option("as", name);
             step.option("public", values.get("public"))
-                .option("assume-command", values.get("command"))
+                .option("assume-command", &stored_command(values.get("command")))
                 .operands(&[name])
                 .reading(files)
         };
-        let step = match self.source {
-            Source::Repository if values.has("plan") => repository::plan(self),
-            Source::Repository => return repository::deploy(self, output, existing).await,
+        Ok(match self.source {
+            Source::Repository => repository::plan(self),
             Source::Catalog => {
                 let mut step = self.step(&["install", mode]).option("name", name);
                 step.arguments
@@ -140,8 +257,7 @@ impl Submission {
                 let created = visitor.run_pm(create.operands(&[name])).await?;
                 deploy_files(bytes_of(collect(created).await?))
             }
-        };
-        output.run(vec![step]).await
+        })
     }
 
     /// Refuses a form that would replace a running application by accident, or that `pm` would misread.
@@ -176,7 +292,10 @@ impl Submission {
             .filter(|key| (*key, self.source) != ("port", Source::Image))
         {
             overrides.remove(key);
-            overrides.extend(optional(self.values.get(key)).map(|value| (key.to_owned(), value)));
+            overrides.extend(
+                optional(self.values.get(key))
+                    .map(|value| (key.to_owned(), stored_command(&value))),
+            );
         }
         wanted.set.retain(|_, values| !values.is_empty());
         if wanted == before {
@@ -192,24 +311,8 @@ impl Submission {
         visitor.change(&APPLY, (), &request).await.map(drop)
     }
 
-    /// Says so if the deployed project has no type for the command and the port.
-    async fn check_type(&self, output: &Transcript) -> PageResult<()> {
-        let view = output.visitor.get(&LIST, (), &self.filter()).await?.pop();
-        let newest = view.and_then(|view| view.versions.into_iter().next());
-        let lacks_web = newest.is_some_and(|version| {
-            version
-                .instance_types
-                .iter()
-                .all(|one| one.name.as_str() != WEB)
-        });
-        if lacks_web && (self.values.has("command") || self.values.has("port")) {
-            output.print("warning: there is no type `web`, so the start command and the port were not used: set them on the Configuration tab").await;
-        }
-        Ok(())
-    }
-
     /// Stores the variables and the database for the first deployment.
-    async fn store_needs(&self, output: &Transcript) -> PageResult<()> {
+    async fn store_needs(&self, visitor: &Visitor) -> CommandResult<()> {
         let (values, name) = (&self.values, self.name.as_str());
         let variables = optional(values.get("variables")).map(|lines| {
             let import = self.step(&["env", "import"]);
@@ -219,9 +322,10 @@ impl Submission {
             let create = self.step(&["service", "create"]);
             create.option("plugin", &plugin).operands(&[name, "db"])
         });
-        output
-            .run(variables.into_iter().chain(database).collect())
-            .await
+        for step in variables.into_iter().chain(database) {
+            visitor.ask_pm::<serde_json::Value>(step).await?;
+        }
+        Ok(())
     }
 }
 

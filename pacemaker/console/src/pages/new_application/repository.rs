@@ -1,18 +1,17 @@
 //! Connects a repository, and follows its first deployment, which the cluster itself runs.
 
 use common::api::applications::VIEW as APPLICATION;
-use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, VIEW};
+use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, VIEW};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationId;
 use common::repository::{FetchError, FetchTask, Keys, ProjectFolder};
 use common::secret::Secret;
 use maud::{Markup, html};
 
-use super::deploy::{FormValues, Submission};
+use super::deploy::{Deployed, FormValues, Submission};
 use crate::api_calls::{PageResult, Visitor};
-use crate::commands::{Step, Transcript, bytes_of};
-use crate::fields::{field, invalid, optional};
-use crate::labels::capitalized;
+use crate::commands::{CommandFailure, CommandResult, Step, bytes_of};
+use crate::fields::{field, invalid, optional, stored_command};
 use crate::pages::entry::random_error;
 use crate::session;
 
@@ -36,7 +35,7 @@ pub(super) fn rare_fields(query: &FormValues) -> Markup {
             }
         }
         div .whole { (field("Create a preview for each pull request", "previews").value(query.get("previews")).checkbox()) }
-        @if query.has("url") { p .whole .hint { "Stored credentials stay, but the plan needs them typed in. A different URL needs its own, and a new webhook secret." } }
+        @if query.has("url") { p .whole .hint { "Stored credentials stay. A different URL needs its own, and a new webhook secret." } }
     }
 }
 
@@ -65,40 +64,45 @@ fn task(values: &FormValues) -> FetchTask {
 /// The command that shows the plan.
 pub(super) fn plan(form: &Submission) -> Step {
     let input = bytes_of(serde_json::json!(task(&form.values)).to_string());
-    let step = form
-        .step(&["git", "plan"])
-        .option("assume-command", form.values.get("command"));
+    let step = form.step(&["git", "plan"]).option(
+        "assume-command",
+        &stored_command(form.values.get("command")),
+    );
     step.operands(&[form.name.as_str()]).reading(input)
 }
 
-pub(super) async fn deploy(
+/// The request that connects the repository of a form.
+pub(super) async fn connection(
     form: &Submission,
-    output: &Transcript,
-    existing: Option<ApplicationView>,
-) -> PageResult<()> {
-    let (visitor, task) = (&output.visitor, task(&form.values));
-    let source = task
-        .branch
-        .clone()
-        .unwrap_or_else(|| MAIN_BRANCH.to_owned());
-    let request = ConnectRepository {
+    visitor: &Visitor,
+    existing: Option<&ApplicationView>,
+) -> PageResult<ConnectRepository> {
+    let task = task(&form.values);
+    Ok(ConnectRepository {
         workspace: form.workspace.clone(),
         application: form.name.clone(),
-        hook_secret: hook_secret(visitor, existing.as_ref(), &task.url).await?,
+        hook_secret: hook_secret(visitor, existing, &task.url).await?,
         url: task.url,
         branch: task.branch,
         folder: task.folder,
         has_previews: form.values.has("previews"),
         has_public_previews: None,
         keys: Some(task.keys).filter(|keys| *keys != Keys::default()),
-    };
+    })
+}
+
+/// Connects a repository, and waits until the cluster has deployed it.
+pub(super) async fn deploy(
+    visitor: Visitor,
+    request: ConnectRepository,
+    is_new: bool,
+) -> CommandResult<Deployed> {
     let id = visitor.change(&CONNECT, (), &request).await?.application;
     visitor.change(&FETCH, id, &()).await?;
-    output.print(&format!("fetching {source}")).await;
-    let Some(failure) = follow(output, id).await? else {
-        return Ok(());
+    let Some(failure) = await_fetch(&visitor, id).await? else {
+        return Ok(Deployed::default());
     };
-    if existing.is_none()
+    if is_new
         && visitor
             .get(&APPLICATION, id, &NoQuery {})
             .await?
@@ -108,30 +112,22 @@ pub(super) async fn deploy(
         // This deletes the application that was just created, unless it has corrections.
         visitor.change(&DISCONNECT, id, &()).await?;
     }
-    Err(invalid(reason(&failure)))
+    Err(Box::new(reason(&failure)))
 }
 
-/// Shows the jobs of an application until its repository is deployed. Returns the reason if that failed.
-async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<FetchError>> {
-    let visitor = &output.visitor;
-    let (mut changes, mut shown) = (visitor.console.changes.clone(), None);
+/// Returns the reason if the fetch of the branch has failed.
+async fn await_fetch(visitor: &Visitor, id: ApplicationId) -> PageResult<Option<FetchError>> {
+    let mut changes = visitor.console.changes.clone();
     loop {
         changes.mark_unchanged();
         let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
-        let job = visitor.get(&APPLICATION, id, &NoQuery {}).await?.job;
         let is_branch = |source: &String| !source.starts_with('#');
         if !repository.waiting.iter().any(is_branch) {
-            let mut fetches = repository.fetches.into_iter();
-            let last = fetches.rfind(|fetch| is_branch(&fetch.source));
+            let last = repository
+                .fetches
+                .into_iter()
+                .rfind(|fetch| is_branch(&fetch.source));
             return Ok(last.and_then(|fetch| fetch.error()));
-        } else if let Some(job) = job.filter(|job| shown != Some(*job)) {
-            shown = Some(job);
-            // The fetch has the result: after a failed job, it may try again with the port that it found.
-            drop(
-                output
-                    .run(vec![Step::new(&["job", "follow", &job.to_string()])])
-                    .await,
-            );
         } else if changes.changed().await.is_err() {
             return Err(invalid(
                 "the pacemaker is stopping, but the deployment continues",
@@ -141,19 +137,17 @@ async fn follow(output: &Transcript, id: ApplicationId) -> PageResult<Option<Fet
 }
 
 /// The reason why a commit was not deployed, with advice that fits the console.
-pub(in crate::pages) fn reason(error: &FetchError) -> String {
-    let reason = error
-        .why
-        .trim_start_matches("fatal: ")
-        .trim_end_matches('.');
-    let next = if error.code == FetchError::ACCESS_REFUSED {
-        "enter the credentials under “Private repository”."
-    } else {
-        error.next.as_deref().unwrap_or_default()
-    };
-    format!("{reason}. {}\n{}", capitalized(next), error.output)
-        .trim_end()
-        .to_owned()
+pub(in crate::pages) fn reason(error: &FetchError) -> CommandFailure {
+    let credentials = "enter the credentials under “Private repository”.";
+    CommandFailure {
+        code: error.code.clone(),
+        why: error.why.trim_start_matches("fatal: ").to_owned(),
+        next: (error.code == FetchError::ACCESS_REFUSED)
+            .then(|| credentials.to_owned())
+            .or_else(|| error.next.clone()),
+        output: error.output.clone(),
+        ..CommandFailure::default()
+    }
 }
 
 /// A new secret for webhooks; none if the repository is already connected, so that its webhook keeps working.

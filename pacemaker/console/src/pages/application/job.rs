@@ -1,0 +1,213 @@
+//! The page of a deployment or another job, wherever it came from: its steps, its log, and then its result.
+
+use std::sync::Arc;
+
+use axum::Router;
+use common::api::jobs::{self, JobView};
+use common::api::settings::{LIST, SettingFilter};
+use common::api::{JobFilter, NoQuery, WatchQuery};
+use common::id::JobId;
+use common::job::{Job, JobFailure, JobKind, JobState, StepName};
+use common::plan::{PlanItem, PlanItemKind};
+use http::StatusCode;
+use maud::{Markup, html};
+
+use super::{ApplicationPage, variables};
+use crate::Console;
+use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::fields::action;
+use crate::labels::{author, time};
+use crate::output::{tail, viewer};
+use crate::page::review::effects;
+use crate::page::{EMPTY, Page, Section, advice, control_in, page};
+use crate::pages::jobs::{first_output, job_state, phases, title};
+use crate::pages::new_application::plan;
+
+/// The ends of the names of the settings that make up a recipe's first account, with their labels.
+const ACCOUNT: [(&str, &str); 3] = [
+    ("_USER", "User"),
+    ("_EMAIL", "Email"),
+    ("_PASSWORD", "Password"),
+];
+
+pub(super) fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/jobs/{job}", page(show))
+}
+
+async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
+    let view = visitor
+        .watch(&jobs::VIEW, id, WatchQuery::at_once())
+        .await?;
+    let view = view.ok_or_else(|| {
+        Refusal::new(
+            StatusCode::NOT_FOUND,
+            "Job not found.",
+            "Only the most recent jobs are kept.",
+        )
+    })?;
+    let (job, story) = (&view.job, &view.story);
+    // A deletion outlives its application.
+    let app = ApplicationPage::of(&visitor, job.application).await.ok();
+    let title = title(job, app.as_ref().map(|app| &app.view));
+    let (page, result) = match &app {
+        Some(app) => {
+            let tab = if job.kind.is_about_data() {
+                "/data"
+            } else {
+                "/deployments"
+            };
+            (
+                app.titled_page(tab, &title),
+                result(&visitor, app, &view).await,
+            )
+        }
+        None => (
+            Page::new(Section::Applications, &title)
+                .live("head", html! { div .head { h1 { "Deleted application" } } }),
+            EMPTY,
+        ),
+    };
+    let (lines, offset) = first_output(&visitor, id).await;
+    let url = format!("/jobs/{id}/output?from={offset}");
+    Ok(page
+        .live("job", html! {
+            div .head {
+                h2 { (title) }
+                (job_state(job))
+                span .hint { "Started " (time(job.created)) @if let Some(by) = &job.by { " by " (author(by)) } }
+                span .space {}
+                @if !job.state.is_final() && app.as_ref().is_some_and(ApplicationPage::may_change) {
+                    (action(&format!("/jobs/{id}/abort"), "Cancel it", "Cancel this job? What it started is undone, except for changes made by commands.", &[]))
+                }
+            }
+        })
+        .live("result", result)
+        .live("steps", phases(job))
+        .fixed(html! { section .output { h2 { "Log" } (viewer(&lines, Some(&url), "")) } })
+        .live("story", html! {
+            @if !story.comparison.is_empty() { details .card { summary { "Changes" } (effects(&story.comparison)) } }
+            @if !story.plan.is_empty() { details .card { summary { "Plan" } (plan::rows(&story.plan, Some(job.application), None)) } }
+        }))
+}
+
+/// The result or the failure; empty while the job runs.
+async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Markup {
+    let job = &view.job;
+    let filter = JobFilter {
+        application: Some(job.application),
+        limit: Some(1),
+        ..JobFilter::default()
+    };
+    let newest = visitor
+        .get(&jobs::LIST, (), &filter)
+        .await
+        .unwrap_or_default()
+        .pop();
+    let is_switch = matches!(
+        job.kind,
+        JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start
+    );
+    let is_live = is_switch && job.state == JobState::Succeeded;
+    let account = if is_live && view.story.first_steps.is_some() {
+        account(visitor, app).await
+    } else {
+        EMPTY
+    };
+    html! {
+        @if let Some(later) = newest.filter(|newest| newest.id > job.id) {
+            p .hint { "Later: " a href={ "/jobs/" (later.id) } { (title(&later, Some(&app.view))) } " " (job_state(&later)) }
+        }
+        @if let Some(failure) = &job.failure { (failure_box(app, (job, failure), &view.story.findings, &EMPTY)) }
+        @if is_live && !view.urls.is_empty() {
+            section .card .result {
+                dl .facts {
+                    dt { "Address" }
+                    dd { @for url in &view.urls { div { a .address href=(url) rel="noreferrer" data-copy { (url) } } } }
+                    (account)
+                }
+                @if let Some(steps) = &view.story.first_steps {
+                    h3 { "First steps" }
+                    ol { @for step in steps.lines() { li { (advice(step, Some(job.application))) } } }
+                }
+            }
+        }
+        @if job.failure.is_none() { (plan::notes(&view.story.findings, Some(job.application))) }
+    }
+}
+
+/// The rows with the answers that a recipe has made its first account from.
+async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
+    let settings = visitor
+        .get(&LIST, app.view.id, &SettingFilter::default())
+        .await
+        .unwrap_or_default();
+    html! {
+        @for (end, label) in ACCOUNT {
+            @for setting in settings.iter().filter(|setting| setting.name.as_str().ends_with(end)) {
+                dt { (label) } dd { (variables::value(app, setting)) }
+            }
+        }
+    }
+}
+
+/// The error of a job, its output, and the buttons that lead to a fix.
+pub(super) fn failure_box(
+    app: &ApplicationPage,
+    (job, failure): (&Job, &JobFailure),
+    findings: &[PlanItem],
+    more: &Markup,
+) -> Markup {
+    let id = Some(app.view.id);
+    let mut texts = findings
+        .iter()
+        .map(|item| &item.text)
+        .chain([&failure.message]);
+    let fix = texts
+        .find_map(|text| control_in(text))
+        .map(|(label, path)| (format!("Open {label}"), path));
+    let (label, path) = fix.unwrap_or_else(|| {
+        let (label, path) = usual_fix(app, job, failure);
+        (label.to_owned(), path.to_owned())
+    });
+    html! {
+        section .trouble {
+            h2 { (advice(&failure.message, id)) }
+            @for item in findings.iter().filter(|item| item.kind == PlanItemKind::Notice) { p { (advice(&item.text, id)) } }
+            (tail(&failure.output_tail))
+            p { (advice(job.describe_leftovers(), id)) }
+            div .actions {
+                @if app.may_change() { a .button .main href=(app.path(&path)) { (label) } }
+                @if let Some(instance) = failure.instance { a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View logs" } }
+                (more)
+            }
+        }
+    }
+}
+
+/// The control that most often fixes a failure without advice: the one for what this job has changed.
+fn usual_fix(
+    app: &ApplicationPage,
+    job: &Job,
+    failure: &JobFailure,
+) -> (&'static str, &'static str) {
+    let release = app
+        .view
+        .versions
+        .iter()
+        .find(|release| release.id == job.version);
+    let change = release.and_then(|release| release.change.as_deref());
+    match failure.step {
+        _ if job.kind.is_about_data() => ("Open Data", "/data"),
+        _ if job.kind == JobKind::Run => ("Open the terminal", "/terminal"),
+        _ if change.is_some_and(|change| !crate::labels::changed_variables(change).is_empty()) => {
+            ("Edit the variables", "/variables")
+        }
+        StepName::Services | StepName::Package => ("Open Data", "/data"),
+        _ if change.is_some()
+            || ["launch_failed", "not_listening", "unhealthy"].contains(&failure.code.as_str()) =>
+        {
+            ("Edit the settings", "/configuration")
+        }
+        _ => ("Deploy a fix", "/deploy"),
+    }
+}

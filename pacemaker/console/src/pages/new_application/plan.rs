@@ -1,0 +1,75 @@
+//! The plan of a deployment as rows. Those of a new application have fields that correct them.
+
+use common::id::ApplicationId;
+use common::manifest::service::KINDS;
+use common::plan::{PlanItem, PlanItemKind, PlanTopic};
+use maud::{Markup, html};
+
+use super::Source;
+use super::deploy::Submission;
+use crate::fields::field;
+use crate::page::{EMPTY, advice};
+
+/// The rows in their order.
+const TOPICS: [(PlanTopic, &str); 6] = [
+    (PlanTopic::Language, "Language"),
+    (PlanTopic::Build, "Build"),
+    (PlanTopic::Start, "Start"),
+    (PlanTopic::Database, "Database"),
+    (PlanTopic::Files, "Kept files"),
+    (PlanTopic::Other, "Variables and more"),
+];
+
+/// The conclusions by topic, each with the file that it comes from, and then the warnings and the notices.
+pub(in crate::pages) fn rows(
+    plan: &[PlanItem],
+    application: Option<ApplicationId>,
+    form: Option<&Submission>,
+) -> Markup {
+    let rows = TOPICS.into_iter().filter_map(|(topic, label)| {
+        let is_own = |item: &&PlanItem| item.kind == PlanItemKind::Conclusion && item.topic.unwrap_or(PlanTopic::Other) == topic;
+        let items: Vec<_> = plan.iter().filter(is_own).collect();
+        let fields = form.map_or(EMPTY, |form| corrections(topic, form));
+        (!items.is_empty() || !fields.0.is_empty()).then(|| html! {
+            dt { (label) }
+            dd {
+                @for item in items {
+                    div { (advice(&item.text, application)) @if let Some(file) = &item.file { " " span .tag { (file) } } }
+                }
+                @if !fields.0.is_empty() { div .fields .across { (fields) } }
+            }
+        })
+    });
+    html! { dl .plan { @for row in rows { (row) } } (notes(plan, application)) }
+}
+
+/// The warnings and the notices among these items.
+pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<ApplicationId>) -> Markup {
+    let of_kind = |kind| items.iter().filter(move |item| item.kind == kind);
+    html! {
+        @for item in of_kind(PlanItemKind::Warning) { p .note { b { "Warning: " } (advice(&item.to_string(), application)) } }
+        @if of_kind(PlanItemKind::Notice).next().is_some() {
+            ul .effects .hint { @for item in of_kind(PlanItemKind::Notice) { li { (advice(&item.to_string(), application)) } } }
+        }
+    }
+}
+
+/// The fields for what a row lacks, or has wrong.
+fn corrections(topic: PlanTopic, form: &Submission) -> Markup {
+    let typed = |label, name| field(label, name).value(form.values.get(name));
+    let databases = KINDS
+        .iter()
+        .filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
+    html! {
+        @match topic {
+            // The services of a compose file have their own names, commands and ports.
+            PlanTopic::Start if form.source != Source::Compose => {
+                (typed("Start command", "command").placeholder("As the project says").hint("Write $PORT for its port."))
+                (typed("Port", "port").input("number").placeholder("Any").hint("Only for a program with a fixed port."))
+            }
+            PlanTopic::Database => (typed("Add a database", "database").choice([("", "Only what the project needs")].into_iter().chain(databases))),
+            PlanTopic::Other => div .whole { (typed("Variables", "variables").lines(2).placeholder("NAME=value").hint("One per line. They are stored as secrets.")) },
+            _ => {}
+        }
+    }
+}
