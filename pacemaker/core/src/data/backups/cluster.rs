@@ -162,6 +162,8 @@ impl LogCommand for RecordClusterBackup {
                 key: backup.object.clone(),
             })
         });
+        let is_scheduled =
+            self.order.is_none() && change.state.supports(Feature::CompleteClusterBackups);
         let backups = &mut change.state.cluster_backups;
         backups.order = backups.order.filter(|order| Some(*order) != self.order);
         match &self.result {
@@ -180,6 +182,15 @@ impl LogCommand for RecordClusterBackup {
                     .map(|reason| (now, reason));
                 // Hourly attempts must not displace the backups of a week.
                 backups.kept.pop_if(|last| last.fault.is_some());
+                // Neither must those that new applications cause: each replaces the one before.
+                if let ([.., before, last], Some(every)) = (&backups.kept[..], backups.every)
+                    && is_scheduled
+                    && backups.failure.is_none()
+                    && last.at.since(before.at) < every
+                    && last.at > before.at
+                {
+                    backups.kept.pop();
+                }
                 backups.kept.push(ClusterBackup {
                     fault,
                     ..backup.clone()

@@ -315,4 +315,11 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     assert!(world.state.problems_of_backups(world.now)[0].contains("lacks 1"));
     let copies = world.state.cluster_backups_view().copies;
     assert_eq!(copies[1].at, Some(world.state.cluster_backups().kept[0].at));
+
+    for minute in 1..=9 {
+        world.now = world.now.after(Span::seconds(60));
+        record(&mut world, Ok(format!("early-{minute}")));
+    }
+    let kept = format!("{:?}", world.state.cluster_backups().kept);
+    assert_eq!(kept.matches("early-").count(), 1);
 }
