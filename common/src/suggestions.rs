@@ -1,5 +1,8 @@
 //! The names and limits of the services that `pm deploy` suggests for a project, and that the pacemaker checks.
 
+/// The setting that overrides the versions in a project's files, as in `python 3.12, node 24`.
+pub const VERSIONS: &str = "PAASMAKER_VERSIONS";
+
 /// The most databases of one project. Compose files have two or three.
 pub const SERVICES_MAX: usize = 8;
 

@@ -141,8 +141,8 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let mut draft = Draft::new(name);
     let mut is_old_platform = false;
     let is_complete = if procfile::add(source, &mut draft) {
-        warn_other_platforms(source, &mut draft, procfile::FILE);
         platforms::add_to_procfile(source, &mut draft);
+        warn_other_platforms(source, &mut draft, procfile::FILE);
         keep::add(source, &mut draft);
         false
     } else if let Some(file) = dotcloud::add(source, &mut draft)? {
@@ -298,7 +298,11 @@ fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, counts: &str) {
     let all = all
         .chain(&[thirty_loops::FILE, docker::FILE, platforms::fly::FILE])
         .copied();
-    for other in all.filter(|file| *file != counts && source.has(file)) {
+    let is_read = |file: &str| file == counts || draft.platform_file == Some(file);
+    let unread: Vec<_> = all
+        .filter(|file| !is_read(file) && source.has(file))
+        .collect();
+    for other in unread {
         draft.notice(format!("{other} is not read, because {counts} is used"));
     }
 }

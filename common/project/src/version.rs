@@ -44,7 +44,8 @@ impl VersionSource {
         source: &Source<'_>,
         range: impl IntoIterator<Item = Declared<'a>>,
     ) -> Vec<Declared<'a>> {
-        let mut all = declared::in_own_files(source, self.files);
+        let mut all = Vec::from_iter(declared::in_setting(source, self.name()));
+        all.extend(declared::in_own_files(source, self.files));
         all.extend(declared::in_shared_files(source, self.name()));
         all.extend(range);
         if self.plugin == runtime::JAVA {

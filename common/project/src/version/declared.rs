@@ -1,5 +1,7 @@
 //! The versions that a project declares in files: those of one tool, and those of `asdf`, `mise` and SDKMAN.
 
+use common::suggestions::VERSIONS;
+
 use common::toolchain::{ANY, range};
 
 use crate::pattern::{capture, pattern};
@@ -110,6 +112,17 @@ pub(crate) fn normalize(declared: &str) -> Option<String> {
         Some(_) | None => &text,
     };
     range::is_valid(request).then(|| request.to_owned())
+}
+
+/// The version that the application's setting has for a tool.
+pub(super) fn in_setting(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
+    let setting = source.existing?.variables.get(VERSIONS)?.to_lowercase();
+    let mut entries = setting
+        .split(',')
+        .filter_map(|entry| entry.trim().split_once([' ', '@', '=']));
+    let (_, version) =
+        entries.find(|(name, _)| name.trim_end_matches("js").trim_end_matches('.') == tool)?;
+    Some((version.trim().to_owned(), VERSIONS))
 }
 
 #[cfg(test)]

@@ -171,6 +171,22 @@ fn render_gives_commands_variables_databases_and_the_disk() {
 }
 
 #[test]
+fn setting_overrides_the_version_in_a_file() {
+    let mut existing = Existing::default();
+    existing.variables.insert(
+        "PAASMAKER_VERSIONS".to_owned(),
+        "Python 3.12, Node.js 22".to_owned(),
+    );
+
+    let plan = super::plan_for(
+        &[(".nvmrc", "20"), ("package.json", "{}"), ("server.js", "")],
+        &existing,
+    );
+
+    assert_has(&plan, &["PAASMAKER_VERSIONS: node, version 22"]);
+}
+
+#[test]
 fn procfile_gives_the_commands_and_fly_the_disk() {
     let fly = "[env]\nSTORE = '/data/files'\n[processes]\napp = 'node other.js'\n[mounts]\ndestination = '/data'";
     check(
