@@ -1,7 +1,7 @@
 //! Follows a deployment that has started, and checks its result.
 
 use common::api::jobs::SET_FINDINGS;
-use common::api::{ApplicationView, JobStarted, ProblemCode};
+use common::api::{ApplicationView, JobStarted, JobView, ProblemCode};
 use common::application::{image, keep};
 use common::id::{ApplicationName, JobId};
 use common::plan::PlanItem;
@@ -51,7 +51,6 @@ impl StartedDeployment<'_> {
             application,
             started,
             before,
-            is_recognized,
             ..
         } = self;
         for notice in started
@@ -79,22 +78,7 @@ impl StartedDeployment<'_> {
         }
         let is_first =
             before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
-        let followed = match follow(connection, job, action).await {
-            Err(error) if is_first && is_recognized => {
-                first_start::retry_on_own_port(connection, application, error).await
-            }
-            followed => followed,
-        };
-        let view = match followed.map_err(hint_at_old_cluster) {
-            Ok(view) => view,
-            Err(error) => {
-                let (error, advice) = first_start::explain(connection, application, error).await;
-                if let Some((job, advice)) = error.job.zip(advice) {
-                    record(connection, job, vec![PlanItem::notice(advice)]).await;
-                }
-                return Err(error);
-            }
-        };
+        let view = self.wait(connection, action, is_first).await?;
         if view.job.is_safe_update() {
             let typed = with_workspace(application.as_str(), &connection.workspace);
             connection.inform(&format!(
@@ -123,6 +107,30 @@ impl StartedDeployment<'_> {
             next_steps: view.next_steps,
             ..DeployOutput::new(application, view.job.version_number)
         })
+    }
+
+    /// Waits for the job's end. A first deployment that fails is explained, or corrected and tried again.
+    async fn wait(
+        self,
+        connection: &Connection,
+        action: &str,
+        is_first: bool,
+    ) -> CommandResult<JobView> {
+        let followed = match follow(connection, self.started.job, action).await {
+            Err(error) if is_first && self.is_recognized => {
+                first_start::retry_on_own_port(connection, self.application, error).await
+            }
+            followed => followed,
+        };
+        let error = match followed.map_err(hint_at_old_cluster) {
+            Ok(view) => return Ok(view),
+            Err(error) => error,
+        };
+        let (error, advice) = first_start::explain(connection, self.application, error).await;
+        if let Some((job, advice)) = error.job.zip(advice) {
+            record(connection, job, vec![PlanItem::notice(advice)]).await;
+        }
+        Err(error)
     }
 
     /// Visits the application, and keeps its first databases. Prints and returns the warnings.

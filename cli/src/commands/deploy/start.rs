@@ -67,7 +67,8 @@ impl Start<'_> {
             decisions.for_each(|item| connection.progress.item(item));
         }
         connection.ask_for_consent(&dry_run, action)?;
-        let is_confirmed = connection.asks() && self.plan.support == ClusterSupport::Current;
+        let is_read = connection.asks() || connection.confirms.borrow().is_some();
+        let is_confirmed = is_read && self.plan.support == ClusterSupport::Current;
         Ok(is_confirmed.then_some(dry_run.id).flatten())
     }
 
