@@ -13,7 +13,7 @@ recipe:
   first_steps: |
     Sign in at ${URL} as ${ADMIN_USER}, and create a calendar or an address book.
     Calendar and contact programs need the same address, name and password.
-    To add a user or change a password: pm run ${APP} -- python set-password.py NAME
+    To add a user or change a password, run `pm run ${APP} -- python set-password.py NAME`.
 
 application:
   name: radicale

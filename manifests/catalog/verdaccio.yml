@@ -10,8 +10,8 @@ recipe:
     - {name: ADMIN_USER, prompt: The first user's name, default: admin}
     - {name: ADMIN_PASSWORD, prompt: The first user's password, password: true}
   first_steps: |
-    Sign in as ${ADMIN_USER}: npm login --auth-type=legacy --scope=@company --registry=${URL}
-    Add a user or change a password: pm run ${APP} -- ./set-password NAME
+    Sign in as ${ADMIN_USER} with `npm login --auth-type=legacy --scope=@company --registry=${URL}`.
+    To add a user or change a password, run `pm run ${APP} -- ./set-password NAME`.
 application:
   name: verdaccio
   backup_first: true

@@ -102,10 +102,11 @@ impl<'a> Trial<'a> {
             .ok()
             .and_then(|manifest| manifest.recipe);
         let version = recipe.context("it is a recipe")?.id.version;
-        // The installer of the released Gitea can crash while it exits.
+        // The installer of the released Gitea can crash while it exits, and Redmine's needs a node with Ruby.
         let mut released =
             fs::read_to_string(path(&format!("released/format-4/catalog/{name}.yml")))?
-                .replace("asyncio.run(main())", "asyncio.run(main()); os._exit(0)");
+                .replace("asyncio.run(main())", "asyncio.run(main()); os._exit(0)")
+                .replace("bundle install --local --quiet", "bundle lock --local");
         let (_, older) = self.visit("older").await?;
         if !older.is_empty() {
             released = released.replacen(&version, &older, 1);
