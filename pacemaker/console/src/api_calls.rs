@@ -12,6 +12,8 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
+use common::api::ApplicationView;
+use common::api::applications::RESTART;
 use common::api::comparison::{Difference, DryRun, comparison_id, dry_run_path};
 use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
@@ -66,7 +68,7 @@ pub(crate) struct Visitor {
 pub(crate) struct Consent {
     /// The ID of the comparison that the visitor has confirmed.
     pub(crate) confirms: String,
-    /// Set if the comparison is shown even without a warning.
+    /// The title of the comparison, if it is shown even without a warning.
     review: Option<String>,
 }
 
@@ -291,14 +293,8 @@ impl Visitor {
         A: ReadableResponse,
     {
         if endpoint.is_compared {
-            let comparison = self
-                .compare(self.json_request(endpoint, &names, body)?)
+            self.require_consent(self.json_request(endpoint, &names, body)?)
                 .await?;
-            let is_reviewed =
-                self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
-            if is_reviewed && comparison_id(&comparison).as_str() != self.consent.confirms {
-                return Err(Refusal::unconfirmed(comparison));
-            }
         }
         let (_, body) = self
             .fetch(self.json_request(endpoint, &names, body)?)
@@ -306,12 +302,28 @@ impl Visitor {
         read::<A>(&body)
     }
 
-    /// Asks what a change would do.
-    async fn compare(&self, mut request: Request) -> PageResult<Vec<Difference>> {
+    /// The same check for a commit that the cluster has yet to fetch. It replaces the instances, as a restart would.
+    pub(crate) async fn confirm_replacement(&self, view: &ApplicationView) -> PageResult<()> {
+        // A running job would be the reason to refuse a restart, but a fetch waits for it.
+        if view.current.is_none() || view.job.is_some() {
+            return Ok(());
+        }
+        self.require_consent(self.json_request(&RESTART, &view.id, &())?)
+            .await
+    }
+
+    /// Asks what a request would do, and refuses if the visitor has yet to confirm that.
+    async fn require_consent(&self, mut request: Request) -> PageResult<()> {
         let uri = dry_run_path(request.uri().path()).parse::<http::Uri>();
         *request.uri_mut() = uri.map_err(|error| internal_error(&error))?;
         let (_, body) = self.fetch(request).await?;
-        Ok(read::<Json<DryRun>>(&body)?.comparison)
+        let comparison = read::<Json<DryRun>>(&body)?.comparison;
+        let is_reviewed =
+            self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
+        if is_reviewed && comparison_id(&comparison).as_str() != self.consent.confirms {
+            return Err(Refusal::unconfirmed(comparison));
+        }
+        Ok(())
     }
 
     fn json_request<P: Names, B, A>(

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use common::api::comparison::Difference;
 use common::api::runs::{RUN, RunEnd, RunRequest, SESSION};
 use common::frames::{FrameKind, Frames, frame};
-use common::id::ApplicationId;
+use common::id::{ApplicationId, JobId};
 use common::manifest::Fault;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -148,6 +148,7 @@ pub(crate) struct CommandFailure {
     pub(crate) next: Option<String>,
     pub(crate) output: String,
     pub(crate) faults: Vec<Fault>,
+    pub(crate) job: Option<JobId>,
     pub(crate) comparison: Vec<Difference>,
 }
 

@@ -151,7 +151,7 @@ pub(crate) fn fields_form(path: &str, button: &str, fields: &[Field<'_>]) -> Mar
     html! {
         form .fields .across method="post" action=(path) {
             @for one in fields { (one) }
-            div .actions { button { (button) } }
+            div .actions { button .main { (button) } }
         }
     }
 }
@@ -162,14 +162,19 @@ pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, 
         form method="post" action=(path) {
             @if !question.is_empty() { (confirmation(question)) }
             @for (name, value) in values { input type="hidden" name=(name) value=(value); }
-            button .quiet .danger[button.starts_with("Delete")] { (button) }
+            button .quiet .danger[button.starts_with("Delete") || button.starts_with("Remove")] { (button) }
         }
     }
 }
 
-/// The same for a change whose comparison is always shown first.
-pub(crate) fn reviewed_action(path: &str, button: &str, values: &[(&str, &str)]) -> Markup {
-    action(path, button, "", &[values, &[("review", "yes")]].concat())
+/// The same for a change whose comparison is always shown first, under a title.
+pub(crate) fn reviewed_action(
+    path: &str,
+    button: &str,
+    title: &str,
+    values: &[(&str, &str)],
+) -> Markup {
+    action(path, button, "", &[values, &[("review", title)]].concat())
 }
 
 /// A button that opens a list of rarer actions on the named thing.
@@ -188,7 +193,14 @@ pub(crate) fn empty_state(symbol: &str, title: &str, text: &Markup) -> Markup {
 
 /// A start command as a person writes it, in the form that the cluster takes.
 pub(crate) fn stored_command(typed: &str) -> String {
-    typed.replace("${PORT}", PORT).replace("$PORT", PORT)
+    let typed = typed.replace("${PORT}", PORT);
+    let mut parts = typed.split("$PORT");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, rest| {
+        let is_other_name =
+            rest.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '_');
+        text + if is_other_name { "$PORT" } else { PORT } + rest
+    })
 }
 
 /// The reverse.
@@ -246,4 +258,17 @@ pub(crate) fn joined(values: &[impl Display], separator: &str) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(separator)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_port_itself_is_replaced_in_a_command() {
+        assert_eq!(
+            stored_command("a :$PORT ${PORT} $PORTAL"),
+            "a :%(port)d %(port)d $PORTAL"
+        );
+    }
 }

@@ -113,7 +113,7 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
                 span { (title) }
                 @for line in lines {
                     @let newest = line.values.iter().rev().take(RECENT_STEPS).find_map(|value| *value);
-                    span .(line.class) {
+                    span .(if newest.is_some_and(|value| value > 0) { line.class } else { "hint" }) {
                         @if !line.name.is_empty() { (line.name) " " }
                         b { @match newest { Some(value) => (format_value(value)), None => "–" } }
                     }
@@ -149,8 +149,8 @@ fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
             @if let Some(line) = lines.first() { path .gap d=(gaps(&line.values)) {} }
             (marks)
-            @for line in lines {
-                path .(line.class) d=(path(&line.values, highest)) {}
+            // A further line that stays at zero would only hide the first.
+            @for (_, line) in lines.iter().enumerate().filter(|(index, line)| *index == 0 || line.values.iter().flatten().any(|value| *value > 0)) { path .(line.class) d=(path(&line.values, highest)) {}
             }
         }
     }

@@ -96,8 +96,9 @@ export const agree = (page) => page.locator("dialog button.main").click();
 
 /// Sends a form that runs commands and stays on its page. Returns its outcome, which must match a pattern.
 export async function run(page, button, expected = /./) {
+  const sent = page.waitForRequest((request) => request.method() === "POST");
   await (page.url().endsWith("/data") ? confirm : press)(page, button);
-  await page.locator(".outcome .busy").waitFor();
+  await sent;
   await page.locator(".outcome .busy").waitFor({ state: "detached", timeout: 180000 });
   const outcome = (await page.locator(".outcome").allTextContents()).join("");
   assert.match(outcome, expected);

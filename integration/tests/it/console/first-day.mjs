@@ -35,12 +35,14 @@ async function deployArchive(page) {
   await run(page, "Show the plan", /already has an application/);
   await page.getByLabel("Application name").fill("shop");
   await run(page, "Show the plan", /python.*web runs/is);
-  await page.getByLabel("Start command").fill("python3 -u app.py $PORT");
+  await page.getByLabel("Another start command").fill("python3 -u app.py $PORT");
+  await page.getByLabel("Another version").fill("python 3");
   await page.getByLabel("Add a database").selectOption({ label: "PostgreSQL" });
   await page.getByLabel("Variables").fill("TILL=stolen");
   await inspect(page, modules, "-plan");
   await deploy(page, "failed");
   await page.locator(".trouble .log", { hasText: "there is no till <script>" }).waitFor();
+  assert.match(await page.locator("#story").textContent(), /PAASMAKER_VERSIONS/);
   await inspect(page, modules, "-failed");
   await retryWith(page, "TILL", "full");
   await openTab(page, "Overview");

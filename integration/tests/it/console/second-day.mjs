@@ -22,7 +22,7 @@ async function deployTwice(page, visitor) {
   await page.goto(`${base}/new/archive`);
   await page.getByLabel("Archive").setInputFiles(archive("first"));
   await run(page, "Show the plan", /says what to run/);
-  await submit(page, { "Start command": "python3 -u serve.py $PORT", "Add a database": "PostgreSQL" });
+  await submit(page, { "Another start command": "python3 -u serve.py $PORT", "Add a database": "PostgreSQL" });
   await run(page, "Update the plan", /serve\.py/);
   await submit(page, { "Variables": "TILL=stolen" });
   await deploy(page, "failed");
@@ -32,7 +32,7 @@ async function deployTwice(page, visitor) {
 
   await follow(page, "Deploy");
   await page.getByLabel("Archive").setInputFiles(archive("second"));
-  await run(page, "Show the plan", /code/);
+  await run(page, "Show the plan", /Code: /);
   await inspect(page, modules);
   await deploy(page);
   await serves(visitor, address, 200, "second");

@@ -58,18 +58,14 @@ fn question_page(sent: &SentForm<'_>) -> Option<Page> {
 
 /// The page with the effects of a change that has not been made.
 fn review_page(sent: &SentForm<'_>, comparison: &[Difference]) -> Page {
-    if comparison.is_empty() {
-        return sent.confirmation_page("Nothing would change", &html! {}, &html! {});
-    }
     let content = html! {
         @if sent.fields.iter().any(|(name, _)| name == CONFIRMS) { p { "The application has changed since you confirmed this." } }
+        @if comparison.is_empty() { p { "The code and the settings stay the same." } }
         (effects(comparison))
     };
-    sent.confirmation_page(
-        "Review this change",
-        &content,
-        &confirm_button(comparison, "Apply"),
-    )
+    let title = sent.fields.iter().find(|(name, _)| name == "review");
+    let title = title.map_or("This change has a warning", |(_, title)| title);
+    sent.confirmation_page(title, &content, &confirm_button(comparison, "Confirm"))
 }
 
 /// A form as the browser has sent it.

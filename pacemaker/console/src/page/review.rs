@@ -4,13 +4,14 @@ use common::api::comparison::{Difference, comparison_id};
 use maud::{Markup, html};
 
 use super::sentence;
+use crate::fields::typed_command;
 
 /// The field with the ID of the comparison that the visitor has confirmed.
 pub(super) const CONFIRMS: &str = "confirms";
 
-/// A hidden field that makes a form show its comparison even without a warning.
-pub(crate) fn always_reviewed() -> Markup {
-    html! { input type="hidden" name="review" value="yes"; }
+/// A hidden field that makes a form show its comparison under a title, even without a warning.
+pub(crate) fn always_reviewed(title: &str) -> Markup {
+    html! { input type="hidden" name="review" value=(title); }
 }
 
 /// The effects, with the warnings first.
@@ -19,7 +20,7 @@ pub(crate) fn effects(comparison: &[Difference]) -> Markup {
         comparison.iter().partition(|effect| effect.needs_consent());
     html! {
         @for effect in warnings { p .note { b { "Warning: " } (sentence(&effect.text)) } }
-        @if !others.is_empty() { ul .effects { @for effect in others { li { (sentence(&effect.text)) } } } }
+        @if !others.is_empty() { ul .effects { @for effect in others { li { (sentence(&typed_command(&effect.text))) } } } }
     }
 }
 

@@ -27,6 +27,9 @@ pub(crate) fn sentence(text: &str) -> Markup {
 /// The same for advice, in which controls replace the commands of `pm`. With an application, they are links.
 pub(crate) fn advice(text: &str, application: Option<ApplicationId>) -> Markup {
     with_code(text, |command| {
+        if command.starts_with("pm cluster bucket") {
+            return Some(html! { a href="/admin/backups" { "A backup bucket" } });
+        }
         let (label, path) = control(command)?;
         Some(
             html! { @if let Some(id) = application { a href={ "/apps/" (id) (path) } { (label) } } @else { b { (label) } } },

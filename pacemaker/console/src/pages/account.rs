@@ -83,7 +83,7 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
     let places = scopes(&rights, &workspaces?, &applications?);
     Ok(page.fixed(list(&tokens?)).fixed(html! {
         h2 { "Create a token" }
-        form .fields method="post" action="/account/tokens" {
+        form .fields .across method="post" action="/account/tokens" {
             label { "Token name" input name="name" placeholder="ci" autocomplete="off" autocapitalize="none" required; }
             label { "Role" select name="role" {
                 @for role in UserRole::ALL.into_iter().filter(|role| *role <= highest) { option { (role) } }
@@ -100,7 +100,7 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
 fn password_form(account: &AccountView) -> Markup {
     html! {
         h2 { "Password" }
-        form .fields method="post" action="/account/password" {
+        form .fields .across method="post" action="/account/password" {
             label { "Current password" input type="password" name="password" autocomplete="current-password" required; }
             label { "New password" input type="password" name="new" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
             label { "Repeat new password" input type="password" name="again" autocomplete="new-password" required; }

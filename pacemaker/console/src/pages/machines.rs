@@ -63,7 +63,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
             }
         })
         .fixed(html! {
-            p .hint { "To add a node, create a token with " code { "pm cluster token" } " and run " code { "pm agent --join" } " on the new machine." }
+            details .below { summary { "Add a node" } p { "This needs a terminal with SSH access to the new machine: " code data-copy { "pm up --add root@ADDRESS" } } }
         }))
 }
 

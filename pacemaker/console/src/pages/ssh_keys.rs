@@ -41,7 +41,7 @@ pub(super) async fn section(visitor: &Visitor, user: &str) -> PageResult<Markup>
                 } } }
             }
         }
-        form .fields method="post" action="/account/ssh-keys" {
+        form .fields .across method="post" action="/account/ssh-keys" {
             label { "Public key" textarea name="key" rows="2" placeholder="ssh-ed25519 AAAA…" spellcheck="false" required {} }
             button { "Add key" }
             p .hint { "With a key, you can " a href="/manual/docs/start/ssh.md" { "use most commands over SSH" } ", without installing anything." }

@@ -71,7 +71,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         })
         .fixed(html! {
             h2 { "Invite a user or change a role" }
-            form .fields method="post" action="/people/invite" {
+            form .fields .across method="post" action="/people/invite" {
                 label { "Name" input name="name" placeholder="ada@example.com" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
                 label { "Role" select name="role" required {
                     option value="" selected disabled { "Choose" }
@@ -139,7 +139,7 @@ fn row(user: &UserView) -> Markup {
                 form method="post" action="/people/remove" {
                     (confirmation(&format!("Remove {}? They lose access immediately.", user.name)))
                     input type="hidden" name="name" value=(user.name);
-                    button .quiet { "Remove" }
+                    button .quiet .danger { "Remove" }
                 }
                 form method="post" action="/people/link" {
                     input type="hidden" name="name" value=(user.name);

@@ -28,7 +28,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
             @if let Some(url) = &bucket.url {
                 p { (state(Tone::Good, "In a bucket")) br; "New backups go to " code { (url) } "." }
             } @else {
-                p { (state(Tone::Odd, "On the pacemakers")) br; "If these machines are lost, so are the backups." }
+                p { (state(Tone::Odd, "Only on this cluster")) br; "If these machines are lost, so are the backups." }
             }
             @if bucket.keeps_versions { p .note { "The bucket keeps deleted objects as old versions. Give it a lifecycle rule that removes them." } }
         })

@@ -57,7 +57,7 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
             form .inline method="post" action=(app.path("/services-of")) {
                 select name="of" aria-label="Service" {
                     @for (view, service) in &others {
-                        option value={ (view.id) "/" (service) } { (service) " of " (view.name) " in " (view.workspace) }
+                        option value={ (view.id) "/" (service) } { (view.workspace) " / " (view.name) " / " (service) }
                     }
                 }
                 label { "as" input name="name" placeholder="shared" autocapitalize="none" required; }

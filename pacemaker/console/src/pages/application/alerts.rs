@@ -180,7 +180,7 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
                 @if !view.failing_backups.is_empty() { a .button href=(app.path("/data")) { "View data" } }
                 @if let Some(previous) = rollback {
                     form method="post" action=(app.path("/rollback")) {
-                        (always_reviewed())
+                        (always_reviewed(&format!("Roll back to release {}?", previous.number)))
                         button .main { "Roll back to release " (previous.number) }
                     }
                 }

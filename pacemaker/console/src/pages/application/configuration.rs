@@ -34,6 +34,7 @@ const TYPE_KEYS: [(&str, &str, &str); 11] = [
     ),
     ("port", "Port", "For a program that ignores $PORT."),
     ("health", "Health path", "Such as /healthz, or off."),
+    ("start_timeout", "Start timeout", "Such as 2m."),
     ("limits.memory", "Memory limit", "Such as 512M."),
     ("limits.cpu", "CPU limit", "In cores, such as 0.5."),
     ("limits.disk", "Disk limit", "Such as 2G."),
@@ -44,7 +45,6 @@ const TYPE_KEYS: [(&str, &str, &str); 11] = [
         "Sleep after",
         "The time without requests, such as 10m, or off.",
     ),
-    ("start_timeout", "Start timeout", "Such as 2m."),
     (
         "exclusive",
         "Two releases at once",
@@ -70,7 +70,9 @@ const SHARED: [SharedSetting; 5] = [
         read: |document| joined(&document.keep, "\n"),
         write: |document, text| {
             let paths = text.lines().filter_map(optional).map(|path| {
-                if path.starts_with('/') {
+                if let Some(known) = document.keep.iter().find(|known| known.to_string() == path) {
+                    Ok(known.clone())
+                } else if path.starts_with('/') {
                     KeptPath::in_image(&path)
                 } else {
                     KeptPath::parse(&path, HOME)
@@ -181,7 +183,7 @@ fn reviewed_form(app: &ApplicationPage, fields: &Fields, content: &Markup) -> Ma
     html! {
         form .stack method="post" action=(app.path("/configuration")) {
             input type="hidden" name=(INITIAL) value=(serde_json::json!(fields));
-            (always_reviewed())
+            (always_reviewed("Apply these changes?"))
             (content)
             div .actions { button .main { "Review changes" } }
         }

@@ -155,8 +155,9 @@ fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
         path(VersionAction::Promote)
     };
     html! {
-        (reviewed_action(&switch, if release.is_untried { "Switch to this" } else { "Roll back to this" }, &[]))
-        @if !release.is_untried { (reviewed_action(&app.path("/code-rollback"), "Roll back only the code", &[("release", &number)])) }
+        @let verb = if release.is_untried { "Switch" } else { "Roll back" };
+        (reviewed_action(&switch, &format!("{verb} to this"), &format!("{verb} to release {number} and its settings?"), &[]))
+        @if !release.is_untried { (reviewed_action(&app.path("/code-rollback"), "Roll back only the code", &format!("Run the code of release {number} with the current settings?"), &[("release", &number)])) }
         @if release.state != VersionState::Running { (action(&path(VersionAction::Start), "Start without traffic", "", &[])) } @else {
             (action(&path(VersionAction::Stop), "Stop its instances", "", &[]))
             @if view.current.is_some() {

@@ -40,7 +40,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
             @if domains.is_empty() { p .empty { "No domains yet. The application receives no requests from outside." } }
             @else {
                 table .rows {
-                    thead { tr { th { "Hostname" } th .wide { "HTTPS" } th .wide { "Instance type" } th { span .unseen { "Actions" } } } }
+                    thead { tr { th { "Hostname" } th .wide { "HTTPS" } th .wide { "Process" } th { span .unseen { "Actions" } } } }
                     tbody { @for domain in &domains { (row(&app, domain)) } }
                 }
             }
@@ -72,7 +72,8 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
     };
     html! {
         tr {
-            th scope="row" { (domain.name) @if let Some(to) = &domain.redirect_to { small { "redirects to " (to) } } }
+            th scope="row" { (domain.name) @if let Some(to) = &domain.redirect_to { small { "redirects to " (to) } }
+                small .narrow { @if domain.certified_until.is_some_and(|until| until >= wall_clock()) { "HTTPS" } @else { "No certificate" } } }
             td .wide {
                 @match domain.certified_until {
                     Some(until) if until < wall_clock() => { (state(Tone::Bad, "Certificate expired")) small { (time(until)) } }
@@ -88,7 +89,7 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
             td .actions { @if app.may_change() && domain.source != DomainSource::Cluster {
                 (one("check", html! { button .quiet { "Check" } }))
                 @if domain.source == DomainSource::Added {
-                    (one("remove", html! { button .quiet { "Remove" } }))
+                    (one("remove", html! { button .quiet .danger { "Remove" } }))
                 }
             } }
         }

@@ -125,6 +125,9 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
                     dd { @for url in &view.urls { div { a .address href=(url) rel="noreferrer" data-copy { (url) } } } }
                     (account)
                 }
+                @if let Some(url) = view.urls.first().filter(|_| view.story.first_steps.is_some()) {
+                    p { a .button .main href=(url) rel="noreferrer" { "Open " (app.view.name) } }
+                }
                 @if let Some(steps) = &view.story.first_steps {
                     h3 { "First steps" }
                     ol { @for step in steps.lines() { li { (advice(step, Some(job.application))) } } }
@@ -171,10 +174,10 @@ pub(super) fn failure_box(
     });
     html! {
         section .trouble {
-            h2 { (advice(&failure.message, id)) }
+            h2 { (headline(job, failure)) }
             @for item in findings.iter().filter(|item| item.kind == PlanItemKind::Notice) { p { (advice(&item.text, id)) } }
             (tail(&failure.output_tail))
-            p { (advice(job.describe_leftovers(), id)) }
+            p { (advice(&failure.message, id)) " " (advice(job.describe_leftovers(), id)) }
             div .actions {
                 @if app.may_change() { a .button .main href=(app.path(&path)) { (label) } }
                 @if let Some(instance) = failure.instance { a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View logs" } }
@@ -182,6 +185,20 @@ pub(super) fn failure_box(
             }
         }
     }
+}
+
+/// The failure in a few words.
+fn headline(job: &Job, failure: &JobFailure) -> String {
+    let known = match failure.code.as_str() {
+        "prepare_failed" => "The build failed",
+        "release_failed" => "A release command failed",
+        "startup_failed" | "launch_failed" => "The program could not be started",
+        "exited" if job.kind != JobKind::Run => "The program exited while starting",
+        "not_listening" => "The program does not listen on its port",
+        "unhealthy" => "The program fails its health check",
+        _ => return format!("{} failed", title(job, None)),
+    };
+    known.to_owned()
 }
 
 /// The control that most often fixes a failure without advice: the one for what this job has changed.

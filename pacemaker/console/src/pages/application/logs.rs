@@ -137,10 +137,10 @@ fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup
     let earlier = earlier.max(found.complete_from.map(|time| time.after(Span(1))));
     html! {
         div .inline {
-            @if search::is_live(filter) { button type="button" data-pause hidden { "Pause" } }
-            @else { a href=(link(&page, filter, ("until", ""))) { "Newest lines" } }
-            @if let Some(until) = earlier { a href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" } }
-            a download href=(link(&app.path("/logs/download"), filter, ("until", &filter.until))) { "Download" }
+            @if search::is_live(filter) { button .quiet type="button" data-pause hidden { "Pause" } }
+            @else { a .button .quiet href=(link(&page, filter, ("until", ""))) { "Newest lines" } }
+            @if let Some(until) = earlier { a .button .quiet href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" } }
+            a .button .quiet download href=(link(&app.path("/logs/download"), filter, ("until", &filter.until))) { "Download" }
         }
     }
 }

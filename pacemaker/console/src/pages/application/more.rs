@@ -79,7 +79,7 @@ fn other_workspaces(app: &ApplicationPage, others: &[&Workspace]) -> Markup {
             form .inline method="post" action=(app.path("/copy")) { (choice("Workspace")) button { "Deploy" } }
             p .hint { "Publishing also takes the settings, data and domains there. The data there is replaced, and kept for a week. Requests wait during the copy, and workers and crons then stop here." }
             form .inline method="post" action=(app.path("/publish")) {
-                (always_reviewed())
+                (always_reviewed("Publish the application?"))
                 (choice("Workspace to publish in")) button { "Publish" }
             }
         }

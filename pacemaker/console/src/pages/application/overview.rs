@@ -122,7 +122,9 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         .live("trouble", alerts)
         .live("parts", parts(&app))
         .live("latest", html! {
-            @if let Some(newest) = app.view.versions.first() { h2 { "Latest deployment" } ol .entries { (deployments::release_entry(&app, newest, &jobs)) } }
+            // After a rollback, the newest release is not the one that was deployed last.
+            @let newest = app.view.versions.first().filter(|newest| newest.is_untried || newest.retreat.is_some());
+            @if let Some(newest) = newest.or_else(|| crate::labels::current(&app.view)) { h2 { "Latest deployment" } ol .entries { (deployments::release_entry(&app, newest, &jobs)) } }
         })
         .live(
             "graphs",

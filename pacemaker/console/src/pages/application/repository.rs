@@ -78,7 +78,8 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
                 div .empty {
                     (crate::icons::icon("gitea"))
                     h2 { "No repository is connected" }
-                    a href={ "/new/repository?update=yes&application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Connect a repository" } " to deploy from it." }
+                    p { "Each push to it can deploy this application." }
+                    a .button .main .below href={ "/new/repository?update=yes&application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Connect a repository" } }
             },
         )),
         Err(refusal) => Err(refusal),
@@ -152,8 +153,13 @@ fn prefill_query(app: &ApplicationPage, repository: &RepositoryView) -> String {
 }
 
 async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
-    let versions = visitor.get(&APPLICATION, id, &NoQuery {}).await?.versions;
-    let after = versions.first().map(|one| one.number).unwrap_or_default();
+    let view = visitor.get(&APPLICATION, id, &NoQuery {}).await?;
+    visitor.confirm_replacement(&view).await?;
+    let after = view
+        .versions
+        .first()
+        .map(|one| one.number)
+        .unwrap_or_default();
     visitor.change(&FETCH, id, &()).await?;
     redirect(format!("/apps/{id}/repository?after={after}"))
 }

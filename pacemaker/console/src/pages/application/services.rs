@@ -234,6 +234,7 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
     all.sort_by_key(|backup| Reverse(backup.number));
     html! {
         @if !all.is_empty() {
+            h3 { "Backups" }
             table .rows { tbody { @for backup in all {
                 @let own = |verb: &str| path(&format!("backups/{}/{verb}", backup.number));
                 tr {

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use super::ApplicationPage;
 use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, capitalized, state, time};
-use crate::page::{FormResponse, confirmation, redirect, sentence};
+use crate::page::{FormResponse, advice, confirmation, redirect, sentence};
 
 fn is_postgres(service: &ServiceView) -> bool {
     service
@@ -70,13 +70,12 @@ pub(super) fn section(
                     @for session in &activity.slow { small { (sentence(&session.describe())) " " code { (session.query) } } }
                 }
             }
-            @if let Some(risk) = &service.risk {
-                dt { "Risk" }
-                // The commands of the advice are for those who have a terminal.
-                dd { @match &service.risk_advice {
-                    Some(advice) => details .folded { summary { (sentence(risk.trim_end_matches(advice.as_str()).trim_end())) } (sentence(advice)) },
-                    None => (sentence(risk)),
-                } }
+        }
+        @if let Some(risk) = &service.risk {
+            @let cost = risk.trim_end_matches(service.risk_advice.as_deref().unwrap_or_default()).trim_end();
+            div .note {
+                (advice(cost, Some(app.view.id)))
+                @if let Some(remedy) = &service.risk_advice { details .folded { summary { "What helps" } (advice(remedy, Some(app.view.id))) } }
             }
         }
     }

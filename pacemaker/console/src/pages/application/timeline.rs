@@ -17,6 +17,8 @@ use crate::pages::jobs::{title, tone_of};
 
 /// The number of events to show, and to read from each source.
 pub(super) const EVENTS_SHOWN: u16 = 20;
+/// The newest of them, which are not folded away.
+const EVENTS_UNFOLDED: usize = 5;
 /// The number of cron runs to search for failures. Most runs succeed.
 const RUNS_SEARCHED: u64 = 100;
 
@@ -87,16 +89,23 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
     events.dedup_by(|earlier, later| earlier.text.0 == later.text.0);
     events.truncate(EVENTS_SHOWN.into());
     html! {
-        @if !events.is_empty() {
-            h2 { "Timeline" }
-            ol .entries .timeline { @for event in &events {
+        @let (newest, earlier) = events.split_at(events.len().min(EVENTS_UNFOLDED));
+        @if !newest.is_empty() { h2 { "Timeline" } (list(newest)) }
+        @if !earlier.is_empty() { details .below { summary { "Earlier events" } (list(earlier)) } }
+        @if !is_complete { p .hint { "Some events could not be read right now." } }
+    }
+}
+
+fn list(events: &[TimelineEvent]) -> Markup {
+    html! {
+        ol .entries .timeline {
+            @for event in events {
                 li .(event.tone.class()) {
                     div .what { (event.text) }
                     small .when { (time(event.at)) @if let Some(by) = &event.by { " by " (author(by)) } }
                 }
-            } }
+            }
         }
-        @if !is_complete { p .hint { "Some events could not be read right now." } }
     }
 }
 

@@ -70,9 +70,10 @@ async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult
         .map(|spec| (spec.name.as_str(), spec.name.as_str()));
     Ok(app.page("/variables").live("variables", html! {
         form .stack method="post" action=(app.path("/variables")) {
+            input type="hidden" name="suggested" value=(wanted.name);
             (table(&["Variable", "Value", "Remove"], &own, "No variables of your own yet. Add the first below."))
             section .card {
-                h2 { "Add" }
+                h2 { "Add a variable" }
                 div .fields .across {
                     (field("Name", "name").value(&wanted.name).placeholder("LOG_LEVEL"))
                     (field("Value", "value").lines(1))
@@ -87,7 +88,7 @@ async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult
                     }
                 }
             }
-            div .actions { button .main { "Apply" } span .hint { "All changes become one release, which you can roll back." } }
+            div .actions { button .main { "Apply" } span .hint { "All changes become one release. A secret stays unless you type another." } }
         }
         details .below { summary { "From the project, its databases and the platform (" (others.len()) ")" } (table(&["Variable", "Value", "Source"], &others, "")) }
     }))
@@ -116,7 +117,7 @@ fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
         td { div .editor {
             // Browsers drop the first line break.
             textarea name={ "value:" (key) } rows="1" aria-label={ "Value of " (setting.name) } autocomplete="off" spellcheck="false"
-                placeholder=[text.is_none().then_some("Secret: stays unless you replace it")] { "\n" (text.unwrap_or_default()) }
+                placeholder=[text.is_none().then_some("Unchanged")] { "\n" (text.unwrap_or_default()) }
             @match text { Some(text) => input type="hidden" name={ "was:" (key) } value=(text);, None => (value(app, setting)) }
         } }
         td { input type="checkbox" name={ "remove:" (key) } aria-label={ "Remove " (setting.name) }; }
@@ -192,7 +193,11 @@ impl Edits {
         let mut all: Vec<_> = pasted
             .map(|(name, value)| (name, None, value, "are_secrets"))
             .collect();
-        if let Some(name) = non_empty(&self.text("name")) {
+        let is_untouched =
+            self.text("value").is_empty() && self.text("name") == self.text("suggested");
+        if let Some(name) = non_empty(&self.text("name"))
+            && !is_untouched
+        {
             let instance_type = non_empty(&self.text("instance_type"))
                 .map(parse)
                 .transpose()?;

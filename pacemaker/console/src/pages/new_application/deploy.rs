@@ -7,11 +7,12 @@ use axum::extract::Path;
 use axum::response::Response;
 use common::api::applications::LIST;
 use common::api::comparison::Difference;
-use common::api::documents::{APPLY, ApplyRequest, Document, EXPORT};
+use common::api::documents::{APPLY, ApplicationDocument, ApplyRequest, Document, EXPORT};
 use common::api::stories::JobStory;
 use common::api::{ApplicationFilter, JobFilter, jobs};
 use common::id::{ApplicationName, JobId, WorkspaceStub};
 use common::repository::FetchError;
+use common::suggestions::VERSIONS;
 use maud::{Markup, Render as _, html};
 use serde::Deserialize;
 
@@ -21,7 +22,7 @@ use crate::commands::{
     ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload,
     respond,
 };
-use crate::fields::{invalid, optional, parse, stored_command};
+use crate::fields::{invalid, optional, parse, stored_command, typed_command};
 use crate::page::EMPTY;
 use crate::page::review::{confirm_button, effects};
 
@@ -29,7 +30,7 @@ use crate::page::review::{confirm_button, effects};
 const WEB: &str = "web";
 
 /// The fields that correct a plan.
-const CORRECTIONS: [&str; 4] = ["command", "port", "database", "variables"];
+const CORRECTIONS: [&str; 5] = ["versions", "command", "port", "database", "variables"];
 
 /// The fields of a form by name.
 #[derive(Clone, Default, Deserialize)]
@@ -62,7 +63,7 @@ pub(super) async fn deploy(
 ) -> PageResult<Response> {
     let (values, file): (FormValues, _) = read_upload(body).await?;
     let name = ApplicationName::parse(values.get("application"));
-    let form = Submission {
+    let mut form = Submission {
         source,
         name: name
             .map_err(|error| invalid(format!("This is not a valid application name: {error}")))?,
@@ -73,6 +74,7 @@ pub(super) async fn deploy(
         .get("confirms")
         .clone_into(&mut visitor.consent.confirms);
     Ok(respond(&visitor.clone(), async move {
+        form.add_earlier_corrections(&visitor).await?;
         match form.run(&visitor, file).await {
             Err(failure) => Ok(form.explain(&failure)),
             done => done,
@@ -112,10 +114,10 @@ impl Submission {
                 .story;
             return Ok(Outcome::Show(self.show_plan(&story, &EMPTY)));
         } else if !self.values.has("update") {
-            self.store_overrides(visitor, existing.is_some()).await?;
+            self.store_overrides(visitor).await?;
             self.store_needs(visitor).await?;
         }
-        let before = self.newest_job(visitor).await?;
+        let before = self.newest_deployment(visitor).await?;
         // `pm` continues after the job has begun: it visits the application, and keeps its first databases.
         let mut work = if self.source == Source::Repository {
             tokio::spawn(repository::deploy(
@@ -134,18 +136,18 @@ impl Submission {
                 Ok(()) = changes.changed() => None,
             };
             let begun = self
-                .newest_job(visitor)
+                .newest_deployment(visitor)
                 .await?
                 .filter(|job| Some(*job) > before);
             let job = match ended {
-                Some(Err(failure)) if begun.is_none() => return Err(failure),
+                Some(Err(failure)) => Some(failure.job.ok_or(failure)?),
                 Some(Ok(Deployed { job: None, .. })) if begun.is_none() => {
                     return Ok(Outcome::Show(
                         html! { p .note { "Nothing has changed: this is deployed already." } },
                     ));
                 }
                 Some(Ok(deployed)) => deployed.job.or(begun),
-                Some(Err(_)) | None => begun,
+                None => begun,
             };
             if let Some(job) = job {
                 return Ok(Outcome::Go(format!("/jobs/{job}")));
@@ -153,20 +155,64 @@ impl Submission {
         }
     }
 
-    async fn newest_job(&self, visitor: &Visitor) -> PageResult<Option<JobId>> {
-        let Some(view) = visitor.get(&LIST, (), &self.filter()).await?.pop() else {
+    /// The newest job that has brought new code from where this form does. Others are not the form's own.
+    async fn newest_deployment(&self, visitor: &Visitor) -> PageResult<Option<JobId>> {
+        let (views, rights) = (
+            visitor.get(&LIST, (), &self.filter()).await?,
+            visitor.rights().await?,
+        );
+        let Some((view, release)) = views
+            .first()
+            .and_then(|view| Some((view, view.versions.first()?)))
+        else {
             return Ok(None);
         };
+        let is_own =
+            self.source == Source::Repository || release.by.as_deref() == Some(rights.name());
         let filter = JobFilter {
             application: Some(view.id),
-            limit: Some(1),
             ..JobFilter::default()
         };
-        Ok(visitor
-            .get(&jobs::LIST, (), &filter)
-            .await?
-            .pop()
+        let mut jobs = visitor.get(&jobs::LIST, (), &filter).await?.into_iter();
+        let job = jobs.find(|job| job.version == release.id && job.created == release.created);
+        Ok(job
+            .filter(|_| is_own && release.repeats.is_none())
             .map(|job| job.id))
+    }
+
+    /// The application's definition; an empty one if it does not exist.
+    async fn definition(&self, visitor: &Visitor) -> PageResult<ApplicationDocument> {
+        if visitor.get(&LIST, (), &self.filter()).await?.is_empty() {
+            return Ok(ApplicationDocument::default());
+        }
+        let document = visitor.get(&EXPORT, (), &self.filter()).await?;
+        Ok(document
+            .applications
+            .into_values()
+            .next()
+            .unwrap_or_default())
+    }
+
+    /// Fills the corrections that the form does not have yet with those of an earlier attempt.
+    async fn add_earlier_corrections(&mut self, visitor: &Visitor) -> PageResult<()> {
+        if self.is_correctable() {
+            let overrides = self
+                .definition(visitor)
+                .await?
+                .set
+                .remove(&parse(WEB)?)
+                .unwrap_or_default();
+            for (key, value) in overrides
+                .into_iter()
+                .filter(|(key, _)| CORRECTIONS.contains(&key.as_str()))
+            {
+                self.values
+                    .0
+                    .entry(key)
+                    .or_insert_with(|| typed_command(&value));
+            }
+        }
+        Ok(())
     }
 
     /// The warnings to confirm, or a failure with the fields that may correct it.
@@ -187,7 +233,7 @@ impl Submission {
             self.show_plan(&story, &failure.render())
         } else {
             // Corrections that were typed stay.
-            html! { (failure) @for name in CORRECTIONS { input type="hidden" name=(name) value=(self.values.get(name)); } }
+            html! { (failure) @for name in CORRECTIONS.into_iter().filter(|name| self.values.has(name)) { input type="hidden" name=(name) value=(self.values.get(name)); } }
         })
     }
 
@@ -274,16 +320,8 @@ impl Submission {
     }
 
     /// Makes the overrides of `web` what the form says, also where that takes back those of an earlier attempt.
-    async fn store_overrides(&self, visitor: &Visitor, exists: bool) -> PageResult<()> {
-        let mut document = Document::default();
-        if exists {
-            document = visitor.get(&EXPORT, (), &self.filter()).await?;
-        }
-        let before = document
-            .applications
-            .into_values()
-            .next()
-            .unwrap_or_default();
+    async fn store_overrides(&self, visitor: &Visitor) -> PageResult<()> {
+        let before = self.definition(visitor).await?;
         let mut wanted = before.clone();
         let overrides = wanted.set.entry(parse(WEB)?).or_default();
         // An image gets its port with the deployment.
@@ -311,7 +349,7 @@ impl Submission {
         visitor.change(&APPLY, (), &request).await.map(drop)
     }
 
-    /// Stores the variables and the database for the first deployment.
+    /// Stores the variables, the database and the versions for the first deployment.
     async fn store_needs(&self, visitor: &Visitor) -> CommandResult<()> {
         let (values, name) = (&self.values, self.name.as_str());
         let variables = optional(values.get("variables")).map(|lines| {
@@ -322,7 +360,11 @@ impl Submission {
             let create = self.step(&["service", "create"]);
             create.option("plugin", &plugin).operands(&[name, "db"])
         });
-        for step in variables.into_iter().chain(database) {
+        let versions = optional(values.get("versions")).map(|versions| {
+            self.step(&["env", "set"])
+                .operands(&[name, &format!("{VERSIONS}={versions}")])
+        });
+        for step in [variables, database, versions].into_iter().flatten() {
             visitor.ask_pm::<serde_json::Value>(step).await?;
         }
         Ok(())

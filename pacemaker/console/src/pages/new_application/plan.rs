@@ -34,13 +34,18 @@ pub(in crate::pages) fn rows(
             dt { (label) }
             dd {
                 @for item in items {
-                    div { (advice(&item.text, application)) @if let Some(file) = &item.file { " " span .tag { (file) } } }
+                    div { (without_stop(&item.text, application)) @if let Some(file) = &item.file { " " span .tag { (file) } } }
                 }
                 @if !fields.0.is_empty() { div .fields .across { (fields) } }
             }
         })
     });
     html! { dl .plan { @for row in rows { (row) } } (notes(plan, application)) }
+}
+
+/// A conclusion, which often ends with a command, and is no sentence.
+fn without_stop(text: &str, application: Option<ApplicationId>) -> Markup {
+    advice(&format!("{text} "), application)
 }
 
 /// The warnings and the notices among these items.
@@ -62,9 +67,12 @@ fn corrections(topic: PlanTopic, form: &Submission) -> Markup {
         .filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
     html! {
         @match topic {
+            PlanTopic::Language if ![Source::Compose, Source::Image].contains(&form.source) => {
+                (typed("Another version", "versions").placeholder("As the project says").hint("Such as python 3.12, or node 24."))
+            }
             // The services of a compose file have their own names, commands and ports.
             PlanTopic::Start if form.source != Source::Compose => {
-                (typed("Start command", "command").placeholder("As the project says").hint("Write $PORT for its port."))
+                (typed("Another start command", "command").placeholder("As the project says").hint("Only for the process web. Write $PORT for its port."))
                 (typed("Port", "port").input("number").placeholder("Any").hint("Only for a program with a fixed port."))
             }
             PlanTopic::Database => (typed("Add a database", "database").choice([("", "Only what the project needs")].into_iter().chain(databases))),

@@ -78,6 +78,9 @@ pub(super) async fn connection(
     existing: Option<&ApplicationView>,
 ) -> PageResult<ConnectRepository> {
     let task = task(&form.values);
+    if let Some(view) = existing {
+        visitor.confirm_replacement(view).await?;
+    }
     Ok(ConnectRepository {
         workspace: form.workspace.clone(),
         application: form.name.clone(),
@@ -146,6 +149,7 @@ pub(in crate::pages) fn reason(error: &FetchError) -> CommandFailure {
             .then(|| credentials.to_owned())
             .or_else(|| error.next.clone()),
         output: error.output.clone(),
+        job: error.job,
         ..CommandFailure::default()
     }
 }
