@@ -113,7 +113,7 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
                 span { (title) }
                 @for line in lines {
                     @let newest = line.values.iter().rev().take(RECENT_STEPS).find_map(|value| *value);
-                    span .(if newest.is_some_and(|value| value > 0) { line.class } else { "hint" }) {
+                    span .key .(line.class) {
                         @if !line.name.is_empty() { (line.name) " " }
                         b { @match newest { Some(value) => (format_value(value)), None => "–" } }
                     }
@@ -125,6 +125,7 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
                 div .times {
                     span { (axis.length.rounded()) " ago" }
                     @if has_gaps || highest.is_none() { span .gap { "no data" } }
+                    @if axis.releases.iter().any(|(at, _)| *at >= axis.from) { span .release { "release" } }
                     span { "now" }
                 }
             }

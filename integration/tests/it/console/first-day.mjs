@@ -35,8 +35,8 @@ async function deployArchive(page) {
   await run(page, "Show the plan", /already has an application/);
   await page.getByLabel("Application name").fill("shop");
   await run(page, "Show the plan", /python.*web runs/is);
-  await page.getByLabel("Another start command").fill("python3 -u app.py $PORT");
-  await page.getByLabel("Another version").fill("python 3");
+  await page.getByLabel("Use this command instead").fill("python3 -u app.py $PORT");
+  await page.getByLabel("Use this version instead").fill("python 3");
   await page.getByLabel("Add a database").selectOption({ label: "PostgreSQL" });
   await page.getByLabel("Variables").fill("TILL=stolen");
   await inspect(page, modules, "-plan");
@@ -88,7 +88,7 @@ async function breakAndRollBack(page, guest) {
   await guest.reload();
   assert.match(await guest.textContent("body"), /Directory listing/);
   await openTab(page, "Deployments");
-  assert.deepEqual(await page.locator(".status").allTextContents(), ["Current", "Earlier", "Failed", "Earlier", "Failed"]);
+  assert.deepEqual(await page.locator(".status").allTextContents(), ["Current", "Replaced", "Failed", "Replaced", "Failed"]);
   await choose(page, "release", "Roll back to this");
   await page.locator("dialog", { hasText: "command" }).waitFor();
   await inspect(page, modules, "-review");

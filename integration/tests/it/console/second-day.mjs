@@ -22,7 +22,7 @@ async function deployTwice(page, visitor) {
   await page.goto(`${base}/new/archive`);
   await page.getByLabel("Archive").setInputFiles(archive("first"));
   await run(page, "Show the plan", /says what to run/);
-  await submit(page, { "Another start command": "python3 -u serve.py $PORT", "Add a database": "PostgreSQL" });
+  await submit(page, { "Use this command instead": "python3 -u serve.py $PORT", "Add a database": "PostgreSQL" });
   await run(page, "Update the plan", /serve\.py/);
   await submit(page, { "Variables": "TILL=stolen" });
   await deploy(page, "failed");

@@ -58,7 +58,7 @@ async function deployRepository(page, visitor) {
   await page.getByLabel("Create a preview").check();
   await submit(page, { "Repository URL": repository, "Application name": "shop", ...login });
   await run(page, "Show the plan", /says what to run/);
-  await submit(page, { "Another start command": "python3 -u serve.py $PORT", "Variables": "TILL=stolen" });
+  await submit(page, { "Use this command instead": "python3 -u serve.py $PORT", "Variables": "TILL=stolen" });
   await deploy(page, "failed");
   await page.locator(".trouble", { hasText: "there is no till" }).waitFor();
   await retryWith(page, "TILL", "full");

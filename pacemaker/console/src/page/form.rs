@@ -65,7 +65,10 @@ fn review_page(sent: &SentForm<'_>, comparison: &[Difference]) -> Page {
     };
     let title = sent.fields.iter().find(|(name, _)| name == "review");
     let title = title.map_or("This change has a warning", |(_, title)| title);
-    sent.confirmation_page(title, &content, &confirm_button(comparison, "Confirm"))
+    let mut verbs = ["Apply", "Publish", "Roll back"].into_iter();
+    let verb = verbs.find(|verb| title.starts_with(verb));
+    let button = confirm_button(comparison, verb.unwrap_or("Confirm"));
+    sent.confirmation_page(title, &content, &button)
 }
 
 /// A form as the browser has sent it.

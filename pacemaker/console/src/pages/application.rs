@@ -194,7 +194,7 @@ impl ApplicationPage {
                 span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
                 h1 { (view.name) }
                 (state(tone, &words))
-                @if let Some(job) = view.job { a href={ "/jobs/" (job) } { "View progress" } }
+                @if let Some(job) = view.job { a .progress href={ "/jobs/" (job) } { "View progress" } }
                 span .space {}
                 div .actions {
                     @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }

@@ -42,7 +42,7 @@ async fn list(visitor: Visitor, (): (), query: ChangeFilter) -> PageResult<Page>
                             td .value { (folded(&change.text)) small .narrow { (scope.unwrap_or("cluster")) } }
                             td .wide { (scope.unwrap_or("cluster")) }
                             td {
-                                (change.by) @if let Some(address) = change.address { small { (address) } }
+                                (change.by) @if let Some(address) = change.address { " " span .hint { (address) } }
                                 small .narrow { (time(change.at)) }
                             }
                             td .wide { (time(change.at)) }

@@ -115,7 +115,7 @@ pub(super) fn failed_deployment<'a>(
 pub(super) const fn tone_of(job: JobState) -> (Tone, &'static str) {
     match job {
         JobState::Waiting => (Tone::Off, "Waiting"),
-        JobState::Running => (Tone::Busy, "Running"),
+        JobState::Running => (Tone::Busy, "In progress"),
         JobState::Succeeded => (Tone::Good, "Done"),
         JobState::Failed => (Tone::Bad, "Failed"),
         JobState::Aborted => (Tone::Off, "Canceled"),

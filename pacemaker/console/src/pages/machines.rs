@@ -57,7 +57,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         .live("machines", html! {
             table .rows {
                 thead { tr {
-                    th { "Node" } th { "State" } th .wide { "CPU" } th .wide { "Memory" } th { "Free disk" }
+                    th { "Node" } th { "State" } th .wide { "CPU" } th .wide { "Used memory" } th { "Free disk" }
                 } }
                 tbody { @for entry in &nodes { (row(entry, of(entry.node.id), leader)) } }
             }
@@ -83,7 +83,7 @@ fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -
                     td .wide { (sparkline(&cpu(series), "CPU in the last hour"))
                         span .figure { (milli(point.cpu_milli.unwrap_or(0))) " of " (milli(series.cores_milli)) } }
                     td .wide { (ByteSize(point.memory)) " of " (ByteSize(series.memory_size)) }
-                    td { (ByteSize(point.disk_free)) small { "of " (ByteSize(series.disk_size)) } }
+                    td { (ByteSize(point.disk_free)) small .figure { "of " (ByteSize(series.disk_size)) } }
                 }
                 _ => { td .wide { "–" } td .wide { "–" } td { "–" } }
             }

@@ -181,7 +181,8 @@ fn catalog(recipes: &[Recipe]) -> Markup {
                     div {
                         b { (recipe.title) } " " span .hint { (recipe.version) }
                         small { (recipe.description) }
-                        @for warning in &recipe.warnings { small .odd { (capitalized(warning)) "." } }
+                        // The recipe's own page has the reasons.
+                        @for warning in recipe.warnings.iter().filter_map(|warning| warning.split(": ").next()) { small .odd { (capitalized(warning)) "." } }
                     }
             }
         } }

@@ -14,6 +14,7 @@ use common::job::{Job, JobState};
 use common::time::Timestamp;
 use maud::{Markup, html};
 
+use super::job::headline;
 use super::{ApplicationPage, moved_to, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
@@ -111,18 +112,19 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
         (_, Some(JobState::Failed)) => (Tone::Bad, "Failed".to_owned()),
         (_, Some(JobState::Aborted)) => (Tone::Off, "Canceled".to_owned()),
         _ if release.is_untried => (Tone::Off, "Not live".to_owned()),
-        _ => (Tone::Off, "Earlier".to_owned()),
+        _ => (Tone::Off, "Replaced".to_owned()),
     };
     let name = format!("Release {}", release.number);
     let text = html! {
         @if let Some(job) = job { a .row href={ "/jobs/" (job.id) } { (name) } } @else { b { (name) } }
-        div .hint {
+        div .hint .current[release.is_current] {
             @if let Some(change) = &release.change { (folded(change)) }
             @else if let Some(repeated) = release.repeats { "Restarted with the code of release " (repeated) }
             @else if let Some(revision) = &release.revision { (revision) " (" (revision.author) ")" }
             @else if let Some(recipe) = &release.recipe { (recipe.name) " " (recipe.version) }
             @else { "New code" }
         }
+        @if let Some((job, failure)) = job.and_then(|job| Some((job, job.failure.as_ref()?))) { small { (headline(job, failure)) } }
         @if let Some(reason) = &release.retreat { small { "It was rolled back automatically: " (reason) } }
         @for tool in release.tools.iter().filter(|_| release.is_current) {
             small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } }

@@ -83,7 +83,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
         })
         .live("result", result)
         .live("steps", phases(job))
-        .fixed(html! { section .output { h2 { "Log" } (viewer(&lines, Some(&url), "")) } })
+        .fixed(html! { section .output { h2 { "Log of this job" } (viewer(&lines, Some(&url), "")) } })
         .live("story", html! {
             @if !story.comparison.is_empty() { details .card { summary { "Changes" } (effects(&story.comparison)) } }
             @if !story.plan.is_empty() { details .card { summary { "Plan" } (plan::rows(&story.plan, Some(job.application), None)) } }
@@ -180,7 +180,7 @@ pub(super) fn failure_box(
             p { (advice(&failure.message, id)) " " (advice(job.describe_leftovers(), id)) }
             div .actions {
                 @if app.may_change() { a .button .main href=(app.path(&path)) { (label) } }
-                @if let Some(instance) = failure.instance { a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View logs" } }
+                @if let Some(instance) = failure.instance { a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View the program's log" } }
                 (more)
             }
         }
@@ -188,7 +188,7 @@ pub(super) fn failure_box(
 }
 
 /// The failure in a few words.
-fn headline(job: &Job, failure: &JobFailure) -> String {
+pub(super) fn headline(job: &Job, failure: &JobFailure) -> String {
     let known = match failure.code.as_str() {
         "prepare_failed" => "The build failed",
         "release_failed" => "A release command failed",

@@ -175,7 +175,7 @@ fn card(
                 @if !service.is_used { (state(Tone::Off, "Not used")) }
                 span .space {}
                 @if may_change {
-                    form method="post" action=(path("backup")) { button { "Back up now" } }
+                    form method="post" action=(path("backup")) { button .main { "Back up now" } }
                     (menu(service.name.as_str(), &rare_actions(app, service, &path)))
                 }
             }
@@ -293,7 +293,7 @@ fn more_actions(
             }
         }
         details {
-            summary { @if is_on_a_node(service) && nodes.len() > 1 { "Move or remove" } @else { "Remove" } }
+            summary { @if is_on_a_node(service) && nodes.len() > 1 { "Move or remove" } @else { "Remove this service" } }
             @if is_on_a_node(service) && nodes.len() > 1 {
                 form .inline method="post" action=(path("move")) {
                     (confirmation(&format!("Move {}? It is unavailable for some seconds at the end.", service.name)))

@@ -75,7 +75,7 @@ pub(super) fn section(
             @let cost = risk.trim_end_matches(service.risk_advice.as_deref().unwrap_or_default()).trim_end();
             div .note {
                 (advice(cost, Some(app.view.id)))
-                @if let Some(remedy) = &service.risk_advice { details .folded { summary { "What helps" } (advice(remedy, Some(app.view.id))) } }
+                @if let Some(remedy) = &service.risk_advice { div { (advice(remedy, Some(app.view.id))) } }
             }
         }
     }

@@ -68,11 +68,11 @@ fn corrections(topic: PlanTopic, form: &Submission) -> Markup {
     html! {
         @match topic {
             PlanTopic::Language if ![Source::Compose, Source::Image].contains(&form.source) => {
-                (typed("Another version", "versions").placeholder("As the project says").hint("Such as python 3.12, or node 24."))
+                (typed("Use this version instead", "versions").placeholder("As the project says").hint("Such as python 3.12, or node 24."))
             }
             // The services of a compose file have their own names, commands and ports.
             PlanTopic::Start if form.source != Source::Compose => {
-                (typed("Another start command", "command").placeholder("As the project says").hint("Only for the process web. Write $PORT for its port."))
+                (typed("Use this command instead", "command").placeholder("As the project says").hint("Only for the process web. Write $PORT for its port."))
                 (typed("Port", "port").input("number").placeholder("Any").hint("Only for a program with a fixed port."))
             }
             PlanTopic::Database => (typed("Add a database", "database").choice([("", "Only what the project needs")].into_iter().chain(databases))),
