@@ -10,9 +10,6 @@ use crate::api_calls::{PageResult, Refusal};
 use crate::icons::icon;
 use crate::page::confirmation;
 
-/// The placeholder for the port in a start command, which runs without a shell.
-const PORT: &str = "%(port)d";
-
 /// A labeled field of a form.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Field<'a> {
@@ -191,23 +188,6 @@ pub(crate) fn empty_state(symbol: &str, title: &str, text: &Markup) -> Markup {
     html! { div .empty { (icon(symbol)) h2 { (title) } p { (text) } } }
 }
 
-/// A start command as a person writes it, in the form that the cluster takes.
-pub(crate) fn stored_command(typed: &str) -> String {
-    let typed = typed.replace("${PORT}", PORT);
-    let mut parts = typed.split("$PORT");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, rest| {
-        let is_other_name =
-            rest.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '_');
-        text + if is_other_name { "$PORT" } else { PORT } + rest
-    })
-}
-
-/// The reverse.
-pub(crate) fn typed_command(stored: &str) -> String {
-    stored.replace(PORT, "$PORT")
-}
-
 /// A table with a last column for buttons, or a sentence if it has no rows.
 pub(crate) fn table(headings: &[&str], rows: &[Markup], empty: &str) -> Markup {
     html! {
@@ -258,17 +238,4 @@ pub(crate) fn joined(values: &[impl Display], separator: &str) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(separator)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_port_itself_is_replaced_in_a_command() {
-        assert_eq!(
-            stored_command("a :$PORT ${PORT} $PORTAL"),
-            "a :%(port)d %(port)d $PORTAL"
-        );
-    }
 }

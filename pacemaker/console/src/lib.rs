@@ -26,6 +26,7 @@ mod rights;
 mod schedule;
 mod screen;
 mod session;
+mod start_command;
 mod tails;
 mod tickets;
 mod visitor_connection;

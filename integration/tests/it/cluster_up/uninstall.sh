@@ -23,7 +23,7 @@ install_over_a_bad_connection() {
     ssh two mkdir -p /etc/postgresql-common/createcluster.d
     traces one >one.before
     traces two >two.before
-    printf '%s\n' '#!/bin/bash' 'exit 255' >bin/ssh
+    printf '%s\n' '#!/bin/bash' "mkdir $PWD/answered 2>/dev/null || exit 255" 'exec /usr/bin/ssh "$@"' >bin/ssh
     chmod +x bin/ssh
     refused 'run the same command again' pm up --minimal one two
     printf '%s\n' '#!/bin/bash' "echo >>$PWD/calls; case \$(wc -l <$PWD/calls) in 2 | 12 | 26) exit 255 ;; esac" 'exec /usr/bin/ssh "$@"' >bin/ssh

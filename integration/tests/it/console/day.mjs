@@ -32,7 +32,7 @@ await tell(modules, pictures, async (open) => {
   await page.getByText("Private repository", { exact: true }).click();
   await page.getByLabel("Username").fill("ada");
   await page.getByLabel("Token or password").fill(process.env.FORGE_PASSWORD);
-  await run(page, "Show the plan", /Start command/);
+  await run(page, "Show the plan", /Use this command instead/);
   await page.getByLabel("Variables").fill("TOWN=Perth");
   await deploy(page);
   await page.locator("#head .state", { hasText: "Running" }).waitFor();

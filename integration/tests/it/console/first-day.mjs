@@ -88,7 +88,7 @@ async function breakAndRollBack(page, guest) {
   await guest.reload();
   assert.match(await guest.textContent("body"), /Directory listing/);
   await openTab(page, "Deployments");
-  assert.deepEqual(await page.locator(".status").allTextContents(), ["Current", "Replaced", "Failed", "Replaced", "Failed"]);
+  assert.deepEqual(await page.locator(".status").allTextContents(), ["Current", "Earlier", "Failed", "Earlier", "Failed"]);
   await choose(page, "release", "Roll back to this");
   await page.locator("dialog", { hasText: "command" }).waitFor();
   await inspect(page, modules, "-review");

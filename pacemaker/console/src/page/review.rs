@@ -4,7 +4,7 @@ use common::api::comparison::{Difference, comparison_id};
 use maud::{Markup, html};
 
 use super::sentence;
-use crate::fields::typed_command;
+use crate::start_command::typed_command;
 
 /// The field with the ID of the comparison that the visitor has confirmed.
 pub(super) const CONFIRMS: &str = "confirms";

@@ -18,12 +18,11 @@ use maud::{Markup, html};
 use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
-use crate::fields::{
-    field, invalid, joined, optional, parse, parse_all, stored_command, typed_command,
-};
+use crate::fields::{field, invalid, joined, optional, parse, parse_all};
 use crate::labels::current;
 use crate::page::review::always_reviewed;
 use crate::page::{FormResponse, Page, form, page, redirect};
+use crate::start_command::{stored_command, typed_command};
 
 /// The keys of a type that override its manifest, each with its label and hint.
 const TYPE_KEYS: [(&str, &str, &str); 11] = [

@@ -112,7 +112,7 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
         (_, Some(JobState::Failed)) => (Tone::Bad, "Failed".to_owned()),
         (_, Some(JobState::Aborted)) => (Tone::Off, "Canceled".to_owned()),
         _ if release.is_untried => (Tone::Off, "Not live".to_owned()),
-        _ => (Tone::Off, "Replaced".to_owned()),
+        _ => (Tone::Off, "Earlier".to_owned()),
     };
     let name = format!("Release {}", release.number);
     let text = html! {

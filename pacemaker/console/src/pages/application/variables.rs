@@ -80,7 +80,7 @@ async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult
                     @if types.len() > 1 { (field("Process", "instance_type").choice([("", "All")].into_iter().chain(choices))) }
                     div .whole { (field("Secret: only shown on request, and masked in logs", "secret").checkbox()) }
                     details .whole {
-                        summary { "Paste a .env file" }
+                        summary { "Paste a " code { ".env" } " file" }
                         div .fields .across {
                             div .whole { (field("One variable per line", "text").lines(6).placeholder("LOG_LEVEL=debug")) }
                             (field("Store them as secrets", "are_secrets").value("yes").checkbox())

@@ -22,9 +22,10 @@ use crate::commands::{
     ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload,
     respond,
 };
-use crate::fields::{invalid, optional, parse, stored_command, typed_command};
+use crate::fields::{invalid, optional, parse};
 use crate::page::EMPTY;
 use crate::page::review::{confirm_button, effects};
+use crate::start_command::{stored_command, typed_command};
 
 /// The type that corrections apply to.
 const WEB: &str = "web";

@@ -11,9 +11,10 @@ use maud::{Markup, html};
 use super::deploy::{Deployed, FormValues, Submission};
 use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{CommandFailure, CommandResult, Step, bytes_of};
-use crate::fields::{field, invalid, optional, stored_command};
+use crate::fields::{field, invalid, optional};
 use crate::pages::entry::random_error;
 use crate::session;
+use crate::start_command::stored_command;
 
 /// The fields that most repositories do not need.
 pub(super) fn rare_fields(query: &FormValues) -> Markup {
