@@ -178,7 +178,9 @@ async fn every_refusal_says_why_and_is_logged() {
     eventually("every line is written", || {
         lines = std::fs::read_to_string(&log)
             .unwrap()
-            .lines()
+            .split_inclusive('\n')
+            // The last line may be half written.
+            .filter(|line| line.ends_with('\n'))
             .map(|line| serde_json::from_str(line).unwrap())
             .collect();
         lines.len() == CASES.len()

@@ -96,7 +96,7 @@ fn workspaces_of_pnpm_and_yarn_are_one_build_too() {
     ];
 
     for (top, program) in [(&pnpm[..], "pnpm"), (&yarn, "yarn")] {
-        let install = format!("{program} install");
+        let install = format!("NODE_ENV=development npx --yes {program}");
         check(
             &[top, &members].concat(),
             &[
