@@ -196,7 +196,9 @@ impl Submission {
 
     /// Fills the corrections that the form does not have yet with those of an earlier attempt.
     async fn add_earlier_corrections(&mut self, visitor: &Visitor) -> PageResult<()> {
-        if self.is_correctable() {
+        // A running application's name is refused, and its overrides must not stay in the form.
+        let views = visitor.get(&LIST, (), &self.filter()).await?;
+        if self.is_correctable() && views.iter().all(|view| view.current.is_none()) {
             let overrides = self
                 .definition(visitor)
                 .await?
