@@ -125,7 +125,6 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
                 div .times {
                     span { (axis.length.rounded()) " ago" }
                     @if has_gaps || highest.is_none() { span .gap { "no data" } }
-                    @if axis.releases.iter().any(|(at, _)| *at >= axis.from) { span .release { "release" } }
                     span { "now" }
                 }
             }
