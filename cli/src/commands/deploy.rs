@@ -143,7 +143,9 @@ impl Deployment {
         manifest: Manifest,
     ) -> CommandResult<DeployOutput> {
         let plan = Plan::make(connection, self, manifest).await?;
-        if let Some(before) = plan.before.as_ref().filter(|_| plan.is_observed()) {
+        if plan.is_observed()
+            && let Some(before) = &plan.before
+        {
             first_data::keep_missed(connection, plan.application(), before).await?;
         }
         let package = Package::pack(

@@ -66,7 +66,7 @@ pub(super) async fn check(
             connection,
             name,
             (&visitor, url),
-            needs.filter(|_| index == 0),
+            if index == 0 { needs } else { None },
         )
     });
     join_all(pages).await.concat()

@@ -61,10 +61,8 @@ fn control(command: &str) -> Option<(String, String)> {
         "run" => words.skip_while(|word| *word != "--").skip(1).collect(),
         _ => Vec::new(),
     };
-    let name = values
-        .first()
-        .filter(|_| verb == "env")
-        .map(|name| [("name", name.split('=').next())]);
+    let variable = if verb == "env" { values.first() } else { None };
+    let name = variable.map(|name| [("name", name.split('=').next())]);
     let query = name.and_then(|name| serde_urlencoded::to_string(name).ok());
     let path = query.map_or_else(|| (*path).to_owned(), |query| format!("{path}?{query}"));
     let label = if values.is_empty() {

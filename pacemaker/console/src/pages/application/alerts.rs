@@ -171,7 +171,9 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     html! {
         section .trouble {
             h2 { (view.name) ": " (label) }
-            @if let Some(condition) = view.condition.as_ref().filter(|one| !one.reason.is_empty()) { p { (advice(&condition.reason, Some(view.id))) } }
+            @if let Some(condition) = view.condition.as_ref().filter(|condition| !condition.reason.is_empty()) {
+                p { (advice(&condition.reason, Some(view.id))) }
+            }
             ul { @for cause in &causes { li { (cause) } } }
             @if let Some(failure) = failure { (tail(&failure.output_tail)) }
             div .actions {

@@ -223,10 +223,11 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     fields.retain(|name, _| SHARED[1..].iter().all(|setting| setting.name != name));
     let type_field = |of: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
         let name = format!("{of}/{key}");
-        let usual = values
-            .get(of)
-            .and_then(|all| all.get(key))
-            .filter(|_| !fields.contains_key(&name));
+        let usual = if fields.contains_key(&name) {
+            None
+        } else {
+            values.get(of).and_then(|all| all.get(key))
+        };
         let usual = usual.map(|value| typed_command(value));
         let own = field(label, &name).value(text(&fields, &name)).hint(hint);
         html! {

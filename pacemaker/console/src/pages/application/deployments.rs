@@ -103,7 +103,11 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
         .view
         .weight
         .filter(|weight| weight.version == release.number);
-    let untried = job.map(|job| job.state).filter(|_| release.is_untried);
+    let untried = if release.is_untried {
+        job.map(|job| job.state)
+    } else {
+        None
+    };
     let (tone, label) = match (share, untried) {
         _ if release.is_current => (Tone::Good, "Current".to_owned()),
         (Some(share), _) => (Tone::Good, format!("{} % of visitors", share.percent)),
@@ -126,8 +130,10 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
         }
         @if let Some((job, failure)) = job.and_then(|job| Some((job, job.failure.as_ref()?))) { small { (headline(job, failure)) } }
         @if let Some(reason) = &release.retreat { small { "It was rolled back automatically: " (reason) } }
-        @for tool in release.tools.iter().filter(|_| release.is_current) {
-            small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } }
+        @if release.is_current {
+            @for tool in &release.tools {
+                small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } }
+            }
         }
     };
     let can_run = untried.is_none_or(|state| state == JobState::Succeeded)

@@ -125,7 +125,7 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
                     dd { @for url in &view.urls { div { a .address href=(url) rel="noreferrer" data-copy { (url) } } } }
                     (account)
                 }
-                @if let Some(url) = view.urls.first().filter(|_| view.story.first_steps.is_some()) {
+                @if let (Some(url), Some(_)) = (view.urls.first(), &view.story.first_steps) {
                     p { a .button .main href=(url) rel="noreferrer" { "Open " (app.view.name) } }
                 }
                 @if let Some(steps) = &view.story.first_steps {

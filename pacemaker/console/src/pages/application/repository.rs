@@ -158,7 +158,7 @@ async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Fo
     let after = view
         .versions
         .first()
-        .map(|one| one.number)
+        .map(|release| release.number)
         .unwrap_or_default();
     visitor.change(&FETCH, id, &()).await?;
     redirect(format!("/apps/{id}/repository?after={after}"))

@@ -170,15 +170,16 @@ impl Submission {
         };
         let is_own =
             self.source == Source::Repository || release.by.as_deref() == Some(rights.name());
+        if !is_own || release.repeats.is_some() {
+            return Ok(None);
+        }
         let filter = JobFilter {
             application: Some(view.id),
             ..JobFilter::default()
         };
         let mut jobs = visitor.get(&jobs::LIST, (), &filter).await?.into_iter();
         let job = jobs.find(|job| job.version == release.id && job.created == release.created);
-        Ok(job
-            .filter(|_| is_own && release.repeats.is_none())
-            .map(|job| job.id))
+        Ok(job.map(|job| job.id))
     }
 
     /// The application's definition; an empty one if it does not exist.
