@@ -7,6 +7,8 @@
 //! ```
 //! It depends only on files in the node's data directory, so it works while the agent is dead.
 
+mod idle_links;
+mod link;
 pub mod local;
 pub mod tunnel;
 
@@ -16,15 +18,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use common::id::{InstanceId, NodeId};
+use common::id::InstanceId;
 use common::mesh::Mesh;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
-use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
+pub use self::idle_links::IDLE_LIMIT;
+use self::idle_links::{IdleLinks, ReturnAddress, TunnelAddress};
+pub use self::link::Link;
 use self::tunnel::TunnelRequest;
 use crate::cached_file::CachedFile;
 use crate::tls::{NodeIdentity, Tls};
@@ -35,8 +39,11 @@ pub const MESH_FILE: &str = "mesh.json";
 /// The time for the handshake of a tunnel whose machine responds. When encryption begins, all connections have one at once.
 const BUSY_TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The wait for a reply on an idle link. After that, a new connection shows whether the machine is busy or dead.
+const REUSE_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// A connection without TLS on the left, or with it on the right.
-pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub type Stream = Either<TcpStream, Box<Link>>;
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -69,6 +76,7 @@ struct NodeFiles {
     mesh: CachedFile<Mesh>,
     /// Read once, because tunnels need no renewed certificate.
     tls: OnceLock<Tls>,
+    links: IdleLinks,
 }
 
 /// The directory of the tunnel, next to that of any role.
@@ -85,6 +93,7 @@ impl Dialer {
             heart: role.with_file_name("heart"),
             mesh: CachedFile::new(tunnel_directory(role).join(MESH_FILE)),
             tls: OnceLock::new(),
+            links: IdleLinks::default(),
         })))
     }
 
@@ -115,9 +124,7 @@ impl Dialer {
     /// As for TCP: through a tunnel too, a connection is refused if the instance does not listen.
     pub async fn connect(&self, to: Destination) -> io::Result<Stream> {
         match self.route(to)? {
-            Some((node, address)) => {
-                Box::pin(TunnelRequest::Connect(to).send(self.tls()?, node, address)).await
-            }
+            Some(tunnel) => Box::pin(self.ask(tunnel, TunnelRequest::connect(to))).await,
             None => self.connect_plainly(to).await.map(Either::Left),
         }
     }
@@ -132,7 +139,7 @@ impl Dialer {
         to: Destination,
         limit: Duration,
     ) -> Result<io::Result<Stream>, Elapsed> {
-        let (node, address) = match self.route(to) {
+        let tunnel = match self.route(to) {
             Ok(Some(tunnel)) => tunnel,
             Ok(None) => {
                 return timeout(limit, async {
@@ -143,19 +150,61 @@ impl Dialer {
             Err(error) => return Ok(Err(error)),
         };
         Box::pin(async {
-            let socket = timeout(limit, TcpStream::connect(address)).await?;
+            let request = TunnelRequest::connect(to);
+            if let Some(outcome) = self.ask_on_idle_link(tunnel, request).await {
+                return Ok(outcome);
+            }
+            let socket = timeout(limit, TcpStream::connect(tunnel.1)).await?;
             timeout(BUSY_TUNNEL_TIMEOUT, async {
-                TunnelRequest::Connect(to)
-                    .send_on(self.tls()?, node, socket?)
-                    .await
+                self.ask_on_new_link(tunnel, request, socket?).await
             })
             .await
         })
         .await
     }
 
+    /// Sends a request to a tunnel.
+    async fn ask(&self, tunnel: TunnelAddress, request: TunnelRequest) -> io::Result<Stream> {
+        if let Some(outcome) = self.ask_on_idle_link(tunnel, request).await {
+            return outcome;
+        }
+        let socket = TcpStream::connect(tunnel.1).await?;
+        self.ask_on_new_link(tunnel, request, socket).await
+    }
+
+    /// The outcome of a request; none if no idle link works.
+    async fn ask_on_idle_link(
+        &self,
+        tunnel: TunnelAddress,
+        request: TunnelRequest,
+    ) -> Option<io::Result<Stream>> {
+        // A start takes longer than the wait for a link.
+        if matches!(request, TunnelRequest::Wake(_)) {
+            return None;
+        }
+        let links = &self.files().ok()?.links;
+        let sent = request.send(links.take(tunnel)?, ReturnAddress(links.clone(), tunnel));
+        let Ok(Ok(reply)) = timeout(REUSE_TIMEOUT, sent).await else {
+            links.forget(tunnel);
+            return None;
+        };
+        Some(reply.ok_or_else(|| io::ErrorKind::ConnectionRefused.into()))
+    }
+
+    async fn ask_on_new_link(
+        &self,
+        tunnel: TunnelAddress,
+        request: TunnelRequest,
+        socket: TcpStream,
+    ) -> io::Result<Stream> {
+        let link = tunnel::open(self.tls()?, tunnel.0, socket).await?;
+        let return_address = ReturnAddress(self.files()?.links.clone(), tunnel);
+        let reply = request.send(link, return_address).await?;
+        Ok(reply.ok_or(io::ErrorKind::ConnectionRefused)?)
+    }
+
     /// The tunnel that leads to a destination; none if it is reached directly.
-    fn route(&self, to: Destination) -> io::Result<Option<(NodeId, SocketAddr)>> {
+    fn route(&self, to: Destination) -> io::Result<Option<TunnelAddress>> {
         let mesh = self
             .mesh()
             .filter(|mesh| match (to.instance, to.inner_port) {
@@ -180,12 +229,10 @@ impl Dialer {
     /// # Errors
     /// As for TCP, and if no other machine has a tunnel at this address.
     pub async fn connect_encrypted(&self, to: SocketAddr) -> io::Result<Stream> {
-        let (node, address) = self
+        let tunnel = self
             .tunnel_to(self.mesh().as_deref(), to)?
             .ok_or(io::ErrorKind::HostUnreachable)?;
-        TunnelRequest::Connect(to.into())
-            .send(self.tls()?, node, address)
-            .await
+        self.ask(tunnel, TunnelRequest::connect(to.into())).await
     }
 
     /// Connects without a tunnel.
@@ -216,11 +263,9 @@ impl Dialer {
     /// If its agent is unreachable, or cannot start it.
     pub async fn wake(&self, instance: InstanceId, node: IpAddr) -> io::Result<()> {
         match self.tunnel_to(self.mesh().as_deref(), (node, 0).into())? {
-            Some((node, address)) => {
-                Box::pin(TunnelRequest::Wake(instance).send(self.tls()?, node, address))
-                    .await
-                    .map(drop)
-            }
+            Some(tunnel) => Box::pin(self.ask(tunnel, TunnelRequest::Wake(instance)))
+                .await
+                .map(drop),
             None => local::wake(&self.files()?.heart, instance).await,
         }
     }
@@ -230,11 +275,7 @@ impl Dialer {
     }
 
     /// The tunnel for an address on another machine. If several nodes have had the address, the newest is chosen.
-    fn tunnel_to(
-        &self,
-        mesh: Option<&Mesh>,
-        to: SocketAddr,
-    ) -> io::Result<Option<(NodeId, SocketAddr)>> {
+    fn tunnel_to(&self, mesh: Option<&Mesh>, to: SocketAddr) -> io::Result<Option<TunnelAddress>> {
         let Some(mesh) = mesh else { return Ok(None) };
         let tunnels = mesh
             .remote_tunnels(self.tls()?.identity().node)

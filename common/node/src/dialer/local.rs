@@ -100,3 +100,11 @@ async fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
 fn short_path(directory: &File, name: &str) -> PathBuf {
     format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()).into()
 }
+
+/// Makes the forwarder in the directory of an instance look at its files and at the machine.
+///
+/// # Errors
+/// If the instance has no forwarder.
+pub async fn nudge(directory: &Path) -> io::Result<()> {
+    connect(directory, FORWARDER_SOCKET).await.map(drop)
+}

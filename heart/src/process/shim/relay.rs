@@ -1,5 +1,6 @@
 //! The relay of forwarders and tunnels: accepts connections, and copies bytes between two of them.
 
+use std::borrow::BorrowMut;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,16 +50,20 @@ pub(crate) async fn serve<S, A, Accepted, Handled>(
 }
 
 /// Copies in both directions. A failure resets both connections, so that neither side mistakes it for the end.
-pub(super) async fn join(mut client: Stream, server: io::Result<Stream>) -> io::Result<()> {
-    let mut server = server.inspect_err(|_| reset(&client))?;
-    for stream in [&client, &server] {
+pub(super) async fn join(
+    mut client: impl BorrowMut<Stream>,
+    server: io::Result<Stream>,
+) -> io::Result<()> {
+    let client = client.borrow_mut();
+    let mut server = server.inspect_err(|_| reset(client))?;
+    for stream in [&mut *client, &mut server] {
         // These fail only for a connection that has ended, which the copy notices.
         socket(stream).set_tcp_nodelay(true).ok();
         socket(stream).set_tcp_keepalive(&PROBES).ok();
     }
-    copy(&mut client, &mut server).await.inspect_err(|_| {
-        reset(&client);
-        reset(&server);
+    copy(client, &mut server).await.inspect_err(|_| {
+        reset(client);
+        reset(&mut server);
     })
 }
 
@@ -78,16 +83,19 @@ async fn copy(client: &mut Stream, server: &mut Stream) -> io::Result<()> {
     tokio::try_join!(sending, receiving).map(drop)
 }
 
-fn reset(stream: &Stream) {
+fn reset(stream: &mut Stream) {
+    if let Stream::Right(link) = stream {
+        link.abandon();
+    }
     socket(stream)
         .set_linger(Some(Duration::ZERO))
         .unwrap_or_default();
 }
 
-fn socket(stream: &Stream) -> SockRef<'_> {
+fn socket(stream: &mut Stream) -> SockRef<'_> {
     SockRef::from(match stream {
-        Stream::Left(plain) => plain,
-        Stream::Right(tls) => tls.get_ref().0,
+        Stream::Left(plain) => &*plain,
+        Stream::Right(link) => link.socket(),
     })
 }
 

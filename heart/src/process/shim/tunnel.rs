@@ -9,15 +9,17 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use common::id::NodeId;
 use common::mesh::Mesh;
-use node::dialer::tunnel::{TunnelRequest, respond};
-use node::dialer::{Dialer, Stream, local, tunnel_directory};
+use node::dialer::tunnel::{self, TunnelRequest};
+use node::dialer::{Dialer, IDLE_LIMIT, Link, Stream, local, tunnel_directory};
 use node::tls::HANDSHAKE_TIMEOUT;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -25,6 +27,7 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::relay;
@@ -42,6 +45,8 @@ struct Tunnel {
     heart: PathBuf,
     dialer: Dialer,
     mesh: watch::Sender<Arc<Mesh>>,
+    /// Canceled once a successor has the listener.
+    replaced: CancellationToken,
 }
 
 /// Runs until it has been replaced, or the node's directory is deleted.
@@ -59,6 +64,7 @@ pub(super) fn run(heart: PathBuf) -> io::Result<()> {
         heart,
         dialer,
         mesh,
+        replaced: CancellationToken::new(),
     });
     // The instances behind it need at least as much processor time.
     let threads = std::thread::available_parallelism()?.get().div_ceil(2);
@@ -83,6 +89,7 @@ impl Tunnel {
             _ = replaced.recv() => {}
         }
         drop(listener);
+        self.replaced.cancel();
         connections.close();
         tokio::select! {
             () = connections.wait() => {}
@@ -134,38 +141,67 @@ impl Tunnel {
         .await
     }
 
-    /// Serves the request of another node, for as long as that is a member of the cluster.
+    /// Serves the requests of another node, for as long as that is a member of the cluster.
     async fn decrypt(&self, socket: TcpStream) -> io::Result<()> {
         let (tls, here) = (self.dialer.tls()?, socket.local_addr()?.ip().to_canonical());
-        let (request, node, mut client) =
-            timeout(HANDSHAKE_TIMEOUT, TunnelRequest::receive(tls, socket)).await??;
-        let ports = self.refresh().ports_of(tls.identity().node).cloned();
+        let (node, link) = timeout(HANDSHAKE_TIMEOUT, tunnel::accept(tls, socket)).await??;
+        self.refresh();
         let serving = async {
-            let mut to = match request {
-                TunnelRequest::Connect(to) => to,
-                TunnelRequest::Wake(instance) => {
-                    return respond(&mut client, local::wake(&self.heart, instance).await).await;
+            let mut link = Box::new(link);
+            let mut request =
+                timeout(HANDSHAKE_TIMEOUT, TunnelRequest::receive(&mut link)).await??;
+            while let Some(free) = self.answer(request, link, (node, here)).await? {
+                link = free;
+                // The client closes an idle link first, unless its machine has died.
+                let next = timeout(2 * IDLE_LIMIT, TunnelRequest::receive(&mut link));
+                match self.replaced.run_until_cancelled(next).await {
+                    Some(next) => request = next??,
+                    None => break,
                 }
-            };
-            if to.inner_port.is_none()
-                && !ports.is_some_and(|ports| ports.leads_to(to.address.port()))
-            {
-                return Err(io::ErrorKind::PermissionDenied.into());
             }
-            to.address.set_ip(here);
-            let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_plainly(to)).await?;
-            let server = respond(&mut client, server).await?;
-            relay::join(client, Ok(Stream::Left(server))).await
+            Ok(())
         };
         let mut meshes = self.mesh.subscribe();
-        // Without this, Tokio's budget could postpone the first check until after the request.
-        let removed =
-            tokio::task::unconstrained(meshes.wait_for(|mesh| !mesh.nodes.contains_key(&node)));
+        let removed = meshes.wait_for(|mesh| !mesh.nodes.contains_key(&node));
         tokio::select! {
             biased;
             _ = removed => Err(io::ErrorKind::PermissionDenied.into()),
             ended = serving => ended,
         }
+    }
+
+    /// Carries out the request that a node has sent to an address of this machine. Returns the link if it is free again.
+    async fn answer(
+        &self,
+        request: TunnelRequest,
+        mut link: Box<Link>,
+        (node, here): (NodeId, IpAddr),
+    ) -> io::Result<Option<Box<Link>>> {
+        let mesh = self.refresh();
+        if !mesh.nodes.contains_key(&node) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        let mut to = match request {
+            TunnelRequest::Connect { to, .. } => to,
+            TunnelRequest::Wake(instance) => {
+                let woken = local::wake(&self.heart, instance).await;
+                return request.respond(&mut link, woken).await.map(|()| None);
+            }
+        };
+        let ports = mesh.ports_of(self.dialer.tls()?.identity().node);
+        if to.inner_port.is_none() && !ports.is_some_and(|ports| ports.leads_to(to.address.port()))
+        {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        to.address.set_ip(here);
+        let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_plainly(to)).await?;
+        let server = request.respond(&mut link, server).await?;
+        let mut client = Stream::Right(link);
+        relay::join(&mut client, Ok(Stream::Left(server))).await?;
+        Ok(match client {
+            Stream::Right(mut link) => link.end_frames().then_some(link),
+            Stream::Left(_) => None,
+        })
     }
 }
 

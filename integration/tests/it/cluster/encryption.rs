@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{NamespaceCluster, TestApp, eventually, lasts};
-use node::dialer::Dialer;
+use node::dialer::{Dialer, Stream};
 use serde_json::json;
 use testing::{need, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -306,6 +306,52 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
             .is_err()
     );
     eventually("its certificate is refused", || async {
+        node.connect(instance.into()).await.err()
+    })
+    .await?;
+    cluster.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn connections_share_a_link_until_their_node_is_removed() -> Result<()> {
+    require(&[need::BUSYBOX]);
+    let mut cluster = NamespaceCluster::start(&["pacemaker", "heart", "router"]).await?;
+    pm(&cluster, "cluster firewall open").await?;
+    let page = "more than one frame ".repeat(50_000);
+    let mut web = TestApp::command("web", "busybox httpd -f -p $PORT")?;
+    web.file("index.html", &page)?;
+    cluster.deploy(&web).await?;
+    cluster.answers_through(&[3], "web").await?;
+    let instance = addresses(&cluster, "web")
+        .await?
+        .pop()
+        .context("it has a port")?;
+    let node = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
+
+    let mut links = BTreeSet::new();
+    for round in 0..30 {
+        let (mut stream, mut response) = (node.connect(instance.into()).await?, String::new());
+        let Stream::Right(link) = &mut stream else {
+            anyhow::bail!("the connection is not encrypted");
+        };
+        links.insert(link.socket().local_addr()?);
+        stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
+        // The rest of a response that is not read must never reach the next client.
+        if round % 10 != 0 {
+            stream.read_to_string(&mut response).await?;
+            assert!(response.starts_with("HTTP/1.1 200") && response.ends_with(&page));
+        }
+    }
+    assert!(links.len() <= 10, "{links:?}");
+
+    cluster.kill_agent(3)?;
+    let remove = format!("node remove {}", cluster.node(3)?);
+    eventually("the node is removed", || async {
+        pm(&cluster, &remove).await.ok()
+    })
+    .await?;
+    eventually("its idle links are refused", || async {
         node.connect(instance.into()).await.err()
     })
     .await?;
