@@ -143,7 +143,7 @@ impl Php {
         let answer = async {
             let (upload, length) = Upload::of(body).await?;
             let parameters = self.parameters(script, &head, length, client);
-            exchange(&self.socket, &parameters, upload).await
+            exchange(&self.socket, &parameters, upload, &head.method).await
         };
         answer.await.unwrap_or_else(|error| {
             if error.kind() == std::io::ErrorKind::FileTooLarge {

@@ -8,7 +8,8 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Response, StatusCode};
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::io::{AsyncWriteExt as _, BufReader};
@@ -17,7 +18,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 
 use super::super::body::ResponseBody;
-use super::record::{RecordKind, ResponsePart, read, request, write};
+use super::record::{RecordKind, ResponsePart, is_end, read, request, write};
 
 /// The largest head of a response, which is also the router's limit.
 const HEAD_MAX_BYTES: usize = 64 << 10;
@@ -77,6 +78,7 @@ pub(super) async fn exchange(
     socket: &Path,
     parameters: &[(String, Vec<u8>)],
     upload: Upload,
+    method: &Method,
 ) -> io::Result<Response<ResponseBody>> {
     let (source, sink) = UnixStream::connect(socket).await?.into_split();
     tokio::task::spawn_local(send(sink, request(parameters), upload));
@@ -96,6 +98,12 @@ pub(super) async fn exchange(
     };
     let rest = start.split_off(length);
     let mut response = parse_head(&start)?;
+    // A page that has arrived completely needs one write here and one in the router. The response to HEAD has no body
+    // from which its length could be taken.
+    if *method != Method::HEAD && is_end(source.buffer()) && !has_framing(&response) {
+        *response.body_mut() = ResponseBody::Text(rest.into());
+        return Ok(response);
+    }
     let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
     tokio::task::spawn_local(async move {
         let mut chunk = Ok(Some(rest));
@@ -112,8 +120,14 @@ pub(super) async fn exchange(
     Ok(response)
 }
 
+/// True if the program itself says how the end of its response is found.
+fn has_framing(response: &Response<ResponseBody>) -> bool {
+    let headers = response.headers();
+    headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING)
+}
+
 async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload) {
-    loop {
+    while upload.0.is_some() {
         if sink.write_all(&records).await.is_err() {
             // The program does not have to read the whole body.
             return;

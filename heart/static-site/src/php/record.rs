@@ -6,6 +6,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The ID of the only request on a connection.
 const REQUEST: [u8; 2] = [0, 1];
+/// The type of the record that ends a response.
+const END: u8 = 3;
 /// The largest content of a record.
 const CONTENT_MAX: usize = 0xffff;
 
@@ -69,6 +71,11 @@ pub(super) enum ResponsePart {
     End,
 }
 
+/// True if the next record in these bytes ends the response.
+pub(super) const fn is_end(bytes: &[u8]) -> bool {
+    matches!(bytes, [_, END, ..])
+}
+
 /// Reads the next record with content.
 pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<ResponsePart> {
     loop {
@@ -80,7 +87,7 @@ pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<Re
         source.read_exact(&mut content).await?;
         content.truncate(length);
         match kind {
-            3 => return Ok(ResponsePart::End),
+            END => return Ok(ResponsePart::End),
             6 if length > 0 => return Ok(ResponsePart::Answer(content)),
             7 if length > 0 => return Ok(ResponsePart::Complaint(content)),
             _ => {}

@@ -72,6 +72,19 @@ async fn json(site: &Site, request: reqwest::RequestBuilder) -> Value {
 }
 
 #[tokio::test]
+async fn small_page_is_sent_in_one_piece_but_head_claims_no_length() {
+    let site = site().await;
+
+    let page = site.get("/a.php/x").await;
+    let head = site.client.head(page.url().clone()).send().await.unwrap();
+
+    let length = page.content_length();
+    assert_eq!(length, Some(page.bytes().await.unwrap().len() as u64));
+    assert_eq!(head.headers().get("content-length"), None);
+    end(site).await;
+}
+
+#[tokio::test]
 async fn php_scripts_get_the_usual_server_variables() {
     let site = site().await;
     let url = |path: &str| format!("http://{}{path}", site.address);
