@@ -21,7 +21,7 @@ use common::network::Network;
 use nix::unistd::geteuid;
 use node::dialer::tunnel_directory;
 use parking_lot::Mutex;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink};
+use rustix::net::netlink;
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
@@ -30,6 +30,7 @@ use self::tables::Table;
 use crate::config::Config;
 use crate::machine::addresses::has_ipv6_route;
 use crate::machine::directories::Directories;
+use crate::machine::kernel;
 use crate::machine::tools::find_tool;
 
 /// The bit of `NFNLGRP_NFTABLES`.
@@ -176,14 +177,7 @@ pub(crate) struct RuleChanges(Option<UdpSocket>);
 impl RuleChanges {
     pub(crate) fn subscribe() -> Self {
         let open = || {
-            let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-            let socket = rustix::net::socket_with(
-                AddressFamily::NETLINK,
-                SocketType::RAW,
-                flags,
-                Some(netlink::NETFILTER),
-            )?;
-            rustix::net::bind(&socket, &netlink::SocketAddrNetlink::new(0, NFTABLES_GROUP))?;
+            let socket = kernel::subscribe(Some(netlink::NETFILTER), NFTABLES_GROUP)?;
             // To the runtime, it is a socket for datagrams like any other.
             UdpSocket::from_std(socket.into())
         };

@@ -10,6 +10,7 @@ pub(crate) mod keep_lease;
 pub mod local;
 pub(crate) mod memory;
 pub(crate) mod network;
+pub(crate) mod nudges;
 pub(crate) mod one_off;
 pub mod plan;
 pub mod sandbox_planner;

@@ -336,8 +336,13 @@ impl Tasks {
             self.main_loop.assignments.clone(),
             self.stopping.clone(),
         ));
+        tasks.spawn(crate::instances::nudges::watch_servers(
+            self.executor.directories.clone(),
+            self.main_loop.assignments.clone(),
+            self.stopping.clone(),
+        ));
         tasks.spawn(crate::instances::network::follow_boundary(
-            self.executor.directories.boundary(),
+            self.executor.directories.clone(),
             self.main_loop.assignments.clone(),
             self.stopping.clone(),
         ));

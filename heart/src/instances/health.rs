@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::listening::{
-    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, Listener, SLOW_POLL_INTERVAL, has_listener, listener,
+    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, Listener, SLOW_POLL_INTERVAL, had_listener, listener,
     ports_of,
 };
 use crate::machine::processes::ProcessIdentity;
@@ -248,9 +248,10 @@ impl StartCheck {
 pub(crate) async fn stops_listening(port: u16, interval: Duration) -> Failure {
     let mut missed_checks = None;
     loop {
-        sleep(interval).await;
+        // The checks of all instances are due together, and share one list.
+        tokio::time::sleep_until(host::next_aligned_tick(interval)).await;
         // If the check itself fails, assume that the process still listens.
-        missed_checks = if has_listener(port).unwrap_or(true) {
+        missed_checks = if had_listener(port, interval / 2).unwrap_or(true) {
             Some(0)
         } else {
             missed_checks.map(|looks| looks + 1)

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
@@ -16,6 +16,7 @@ use common::peers::Peer;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::nudges::nudge;
 use super::snapshot::Snapshot;
 use crate::cluster::follow::Assignments;
 use crate::firewall::{Family, Firewall, RuleChanges};
@@ -66,7 +67,8 @@ pub(crate) fn name_servers() -> Vec<IpAddr> {
 
 /// Saves the cluster's boundary for the forwarders, with what this machine knows best: its present addresses, and its
 /// name servers, which may be on a node or beside the metadata. Those on the loopback interface have their own relay.
-fn write_boundary(file: &Path, mut boundary: Boundary) -> io::Result<()> {
+/// Returns true if it has changed.
+fn write_boundary(file: &Path, mut boundary: Boundary) -> io::Result<bool> {
     boundary.closed.extend(own_addresses()?);
     let servers = name_servers()
         .into_iter()
@@ -76,27 +78,31 @@ fn write_boundary(file: &Path, mut boundary: Boundary) -> io::Result<()> {
         .extend(servers.map(|server| SocketAddr::new(server, DNS_PORT)));
     let text = serde_json::to_vec(&boundary)?;
     if fs::read(file).is_ok_and(|saved| saved == text) {
-        return Ok(());
+        return Ok(false);
     }
-    host::write_private(file, &text)
+    host::write_private(file, &text).map(|()| true)
 }
 
 /// Keeps the boundary on disk up to date, until the heart shuts down.
 pub(crate) async fn follow_boundary(
-    file: PathBuf,
+    directories: Directories,
     mut assignments: Assignments,
     shutdown: CancellationToken,
 ) {
     let (mut ticker, mut last_error) = (host::aligned_ticker(RETRY_INTERVAL), None);
     loop {
-        let boundary = assignments
-            .borrow_and_update()
-            .as_ref()
-            .and_then(|assignment| assignment.boundary.clone());
-        if let Some(boundary) = boundary {
-            let file = file.clone();
+        let assignment = assignments.borrow_and_update().clone();
+        if let Some(assignment) = assignment
+            && let Some(boundary) = assignment.boundary.clone()
+        {
+            let file = directories.boundary();
             match host::blocking(move || write_boundary(&file, boundary)).await {
-                Ok(()) => last_error = None,
+                Ok(has_changed) => {
+                    last_error = None;
+                    if has_changed {
+                        nudge(&directories, peers_of(&assignment).into_keys()).await;
+                    }
+                }
                 Err(error) if last_error.replace(error.kind()).is_none() => {
                     tracing::warn!(%error, "could not update the addresses that applications must not reach: trying again");
                 }
@@ -118,7 +124,7 @@ pub(crate) async fn follow(
     shutdown: CancellationToken,
 ) {
     let mut ticker = host::aligned_ticker(RETRY_INTERVAL);
-    let (mut written, mut last_error) = (None, None);
+    let (mut written, mut last_error) = (None::<AllPeers>, None);
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -137,13 +143,16 @@ pub(crate) async fn follow(
         if written.as_ref() == Some(&wanted) {
             continue;
         }
-        let (directories, before) = (directories.clone(), written.take());
-        let update = tokio::task::spawn_blocking(move || {
-            write_peers(&directories, &wanted, before.as_ref())?;
-
-            Ok(wanted)
-        });
-        match update.await.map_err(io::Error::other).flatten() {
+        let before = written.take().unwrap_or_default();
+        let changed = wanted
+            .iter()
+            .filter(|(id, peers)| before.get(id) != Some(peers));
+        let changed: Vec<InstanceId> = changed.map(|(id, _)| *id).collect();
+        let (files, ids) = (directories.clone(), changed.clone());
+        let update =
+            host::blocking(move || write_peers(&files, &wanted, &ids).map(|()| wanted)).await;
+        nudge(&directories, changed).await;
+        match update {
             Ok(wanted) => (written, last_error) = (Some(wanted), None),
             Err(error) if last_error.replace(error.kind()).is_none() => {
                 tracing::warn!(%error, "could not update the networks of instances: trying again");
@@ -234,19 +243,13 @@ fn peers_of(assignment: &Assignment) -> AllPeers {
         .collect()
 }
 
-/// Writes the files that differ from `before`, and removes those of other instances.
+/// Writes the files that have changed, and removes those of other instances.
 fn write_peers(
     directories: &Directories,
     wanted: &AllPeers,
-    before: Option<&AllPeers>,
+    changed: &[InstanceId],
 ) -> io::Result<()> {
-    if before == Some(wanted) {
-        return Ok(());
-    }
-    for (id, peers) in wanted
-        .iter()
-        .filter(|(id, peers)| before.and_then(|all| all.get(id)) != Some(peers))
-    {
+    for (id, peers) in changed.iter().filter_map(|id| wanted.get_key_value(id)) {
         let file = directories.peers_of(*id);
         fs::create_dir_all(directories.peers())?;
         fs::write(file.with_extension("partial"), serde_json::to_vec(peers)?)?;

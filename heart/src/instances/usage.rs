@@ -1,4 +1,6 @@
 //! Measures what instances use: memory and processor time by control group, disk space by walking the files.
+//!
+//! An instance that has used no processor time has changed neither its files nor its ports, so it costs one read.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,19 +17,22 @@ use tokio::sync::watch;
 use super::execute::Executor;
 use super::keep;
 use super::local::Event;
+use super::nudges::nudge;
 use super::snapshot::Snapshot;
 use crate::failure::failure;
 use crate::instances::snapshot::Usages;
 use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
 use crate::process::shim::{ProcessRecord, StoredSpecification};
-use crate::sandbox::group::GroupUsage;
-use crate::sandbox::{Files, Sandbox};
+use crate::sandbox::{Files, Group, Sandbox};
 
 /// Short enough to show what happens during a deployment.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The disk is measured, file by file, only in every fifth round.
 const POLLS_PER_MEASUREMENT: u32 = 5;
+
+/// The memory of an idle instance is measured in one of this many rounds, because the kernel may reclaim it.
+const POLLS_PER_IDLE_MEASUREMENT: u32 = 30;
 
 /// Below this many bytes, an instance has so few files that they are measured in every round.
 const SMALL_BYTES: u64 = 256 << 10;
@@ -56,10 +61,13 @@ struct WatchedRun {
     was_stale: bool,
     /// True if the last measurement of its files was quick.
     is_quick: bool,
+    /// True if it has run since that measurement.
+    may_have_written: bool,
     /// None for a run without a sandbox.
     sandbox: Option<Sandbox>,
     directory: WorkDirectory,
-    last_sample: Option<(GroupUsage, Instant)>,
+    /// Its processor time in microseconds, and when that was read.
+    last_sample: Option<(u64, Instant)>,
     usage: Usage,
 }
 
@@ -95,25 +103,29 @@ impl UsageMonitor {
             };
             let reports = self.snapshot.borrow().instances.clone();
             let directories = self.executor.directories.clone();
-            let measure_disk = rounds.is_multiple_of(POLLS_PER_MEASUREMENT);
+            let round = rounds;
             rounds = rounds.wrapping_add(u32::from(is_round));
             let polled = tokio::task::spawn_blocking(move || {
                 sync_runs(&mut runs, &reports, &directories);
+                let mut active = Vec::new();
                 for report in &reports {
                     let Some(run) = runs.get_mut(&report.id) else {
                         continue;
                     };
                     let is_new = has_started(report) && run.started.is_none();
                     run.started = run.started.or_else(|| is_new.then(Instant::now));
-                    if is_round || is_new {
-                        run.poll(measure_disk || is_new);
+                    if (is_round || is_new) && run.poll(if is_new { 0 } else { round }) {
+                        active.push(report.id);
                     }
                 }
-                runs
+                (runs, active)
             });
             // This fails only when the runtime is shutting down.
-            let Ok(found) = polled.await else { return };
+            let Ok((found, active)) = polled.await else {
+                return;
+            };
             runs = found;
+            nudge(&self.executor.directories, active).await;
             self.publish(&runs);
             for (id, run) in &mut runs {
                 if let Some(failure) = run.quota_failure() {
@@ -172,6 +184,7 @@ fn sync_runs(
                 started: None,
                 was_stale: false,
                 is_quick: false,
+                may_have_written: true,
                 sandbox: stored.ok().and_then(|stored| stored.specification.sandbox),
                 directory,
                 last_sample: None,
@@ -182,28 +195,56 @@ fn sync_runs(
 }
 
 impl WatchedRun {
-    fn poll(&mut self, measure_disk: bool) {
+    /// Measures what is due in a round. Returns true if the instance may have run since the last.
+    fn poll(&mut self, round: u32) -> bool {
+        let measure_disk = round.is_multiple_of(POLLS_PER_MEASUREMENT);
         if measure_disk {
             self.check_kept();
         }
-        let Some(sandbox) = &self.sandbox else { return };
-        if let Some(group) = &sandbox.group
-            && let Some(sample) = group.usage()
+        let has_run = self.sample_processor();
+        self.may_have_written |= has_run;
+        let Some(sandbox) = &self.sandbox else {
+            return has_run;
+        };
+        if (has_run || round.is_multiple_of(POLLS_PER_IDLE_MEASUREMENT))
+            && let Some(group) = &sandbox.group
+            && let Some(memory) = group.used_memory()
         {
-            let now = Instant::now();
-            if let Some((before, at)) = self.last_sample {
-                let elapsed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
-                let used = sample.cpu.saturating_sub(before.cpu);
-                self.usage.cpu_milli = used.saturating_mul(1000) / elapsed.max(1);
-            }
-            self.last_sample = Some((sample, now));
-            self.usage.memory = sample.memory;
+            self.usage.memory = memory;
             self.usage.killed = group.refused().memory;
         }
+        if self.may_have_written || round == 0 {
+            self.measure_files(measure_disk);
+        }
+        has_run
+    }
+
+    /// Updates the use of the processor. Returns false only if it is known that there was none.
+    fn sample_processor(&mut self) -> bool {
+        let group = self
+            .sandbox
+            .as_ref()
+            .and_then(|sandbox| sandbox.group.as_ref());
+        let Some(total) = group.and_then(Group::processor_time) else {
+            return true;
+        };
+        let now = Instant::now();
+        let Some((before, at)) = self.last_sample.replace((total, now)) else {
+            return true;
+        };
+        let elapsed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
+        self.usage.cpu_milli = total.saturating_sub(before).saturating_mul(1000) / elapsed.max(1);
+        total != before
+    }
+
+    /// Measures the files if that `is_due` or cheap, and looks for new databases.
+    fn measure_files(&mut self, is_due: bool) {
+        let Some(sandbox) = &self.sandbox else { return };
         // A copy of the package has many files, even if few were written.
         let is_layered = matches!(sandbox.files, Files::Layered { .. });
         let is_small = self.usage.disk == 0 || is_layered && self.usage.disk < SMALL_BYTES;
-        if measure_disk || is_small || self.is_quick {
+        if is_due || is_small || self.is_quick {
+            self.may_have_written = false;
             let started = Instant::now();
             self.usage.disk = written(sandbox, &self.directory);
             self.usage.unkept = keep::unkept_files(&self.directory);

@@ -1,10 +1,13 @@
-//! Checks whether the kernel is new enough for sandboxes, and lets this process confine them.
+//! The kernel: whether it is new enough for sandboxes, how this process may confine them, and its reports.
 
+use std::io;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::LazyLock;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
+use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 
 /// The first version with `mount_setattr`.
 const OLDEST: [u32; 2] = [5, 12];
@@ -40,6 +43,15 @@ fn describe_if_old(release: &str) -> Option<String> {
             OLDEST[0], OLDEST[1]
         )
     })
+}
+
+/// A socket that receives the kernel's reports for some groups of a netlink protocol, without blocking.
+pub(crate) fn subscribe(protocol: Option<Protocol>, groups: u32) -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket =
+        rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;
+    rustix::net::bind(&socket, &netlink::SocketAddrNetlink::new(0, groups))?;
+    Ok(socket)
 }
 
 #[cfg(test)]

@@ -10,16 +10,17 @@ mod socket_diag;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::ffi::OsStrExt as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use host::{TCP_LISTEN, TCP_TABLES, tcp_sockets};
+use parking_lot::Mutex;
 
 use super::processes::{ProcessIdentity, children};
 use socket::Socket;
 
 pub use socket::is_local;
-pub(crate) use socket_diag::ports_with_full_queues;
+pub(crate) use socket_diag::{listening_ports, ports_with_full_queues};
 
 /// The pause between the first checks, which is short because most applications listen immediately…
 pub(crate) const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -76,6 +77,17 @@ pub(crate) fn listener(port: u16, address: IpAddr, shim: &ProcessIdentity) -> io
 /// True if any process listens on `port`, at any address. This check is cheap.
 pub(crate) fn has_listener(port: u16) -> io::Result<bool> {
     Ok(!listening_sockets(port)?.is_empty())
+}
+
+/// The same for many callers: a list of all ports answers them until it has this age.
+pub(crate) fn had_listener(port: u16, max_age: Duration) -> io::Result<bool> {
+    static LIST: Mutex<Option<(Instant, Vec<u16>)>> = Mutex::new(None);
+    let mut list = LIST.lock();
+    list.take_if(|(at, _)| at.elapsed() > max_age);
+    let (_, ports) =
+        list.get_or_insert_with(|| (Instant::now(), listening_ports().unwrap_or_default()));
+    // A port that is missing may be newer than the list.
+    Ok(ports.contains(&port) || has_listener(port)?)
 }
 
 /// The addresses at which a process listens on `port`, in the network of the calling thread. A socket that accepts both

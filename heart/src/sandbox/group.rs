@@ -47,15 +47,6 @@ pub struct Group {
     places: BTreeMap<String, PathBuf>,
 }
 
-/// What the processes of a group use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct GroupUsage {
-    /// Bytes.
-    pub(crate) memory: u64,
-    /// Microseconds since the group was created.
-    pub(crate) cpu: u64,
-}
-
 /// How often limits stopped the processes of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitEvents {
@@ -204,24 +195,22 @@ impl Group {
         Ok(())
     }
 
-    /// What the group's processes use; none if the group is gone.
-    pub(crate) fn usage(&self) -> Option<GroupUsage> {
-        let version = version(&self.places);
-        let memory = self.path("memory");
-        let memory = memory.and_then(|path| used_memory(path, version));
-        let cpu = self.path(ACCOUNTING).and_then(|path| match version {
-            2 => {
-                let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
-                Some(field(&text, "usage_usec"))
-            }
-            // In nanoseconds.
-            _ => Some(number(&path.join("cpuacct.usage"))? / 1000),
-        });
-        // The kernel may lack one of the controllers.
-        memory.or(cpu).map(|_| GroupUsage {
-            memory: memory.unwrap_or(0),
-            cpu: cpu.unwrap_or(0),
-        })
+    /// The bytes of memory that its processes use; none if the group is gone.
+    pub(crate) fn used_memory(&self) -> Option<u64> {
+        used_memory(self.path("memory")?, version(&self.places))
+    }
+
+    /// The processor time that its processes have used, in microseconds.
+    pub(crate) fn processor_time(&self) -> Option<u64> {
+        self.path(ACCOUNTING)
+            .and_then(|path| match version(&self.places) {
+                2 => {
+                    let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
+                    Some(field(&text, "usage_usec"))
+                }
+                // In nanoseconds.
+                _ => Some(number(&path.join("cpuacct.usage"))? / 1000),
+            })
     }
 
     /// How often limits stopped the group's processes since it was created.

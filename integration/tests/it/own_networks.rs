@@ -1,9 +1,10 @@
 //! Own networks on one machine: the names and ports that they reach, and the paths that need no relay.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, TestApp, eventually};
+use integration::{DevProcess, TestApp, eventually, lasts};
 use serde_json::{Value, json};
 use testing::{need, require};
 
@@ -142,6 +143,46 @@ async fn another_application_gets_in_only_while_the_manifest_allows_it() -> Resu
         page("shop").await.ok().filter(|text| text == "none")
     })
     .await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn forwarder_of_an_idle_application_sleeps() -> Result<()> {
+    let web = instance_type("web", "busybox httpd -f -p 8080", json!({ "port": 8080 }));
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &application("shop", &[web])?).await?;
+    let instance = dev
+        .instances("shop")
+        .await?
+        .pop()
+        .context("it has an instance")?;
+    let read = |pid: &str, name: &str| {
+        fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default()
+    };
+    let status = read(&instance.pid.context("it runs")?.to_string(), "status");
+    let shim = status
+        .lines()
+        .find_map(|line| line.strip_prefix("PPid:"))
+        .context("it has a shim")?
+        .trim();
+    let children = read(shim, &format!("task/{shim}/children"));
+    let mut children = children.split_whitespace();
+    let forwarder = children
+        .find(|child| read(child, "comm").trim() == "pm-forwarder")
+        .context("it has a forwarder")?;
+
+    eventually("it gets no processor time for four seconds", || async {
+        let before = read(forwarder, "schedstat");
+        lasts(Duration::from_secs(4)).await;
+        (!before.is_empty() && read(forwarder, "schedstat") == before).then_some(())
+    })
+    .await?;
+
+    assert_eq!(
+        dev.get(&DevProcess::host("shop"), "/").await?.text(),
+        "shop"
+    );
     dev.mark_passed();
     Ok(())
 }

@@ -18,9 +18,16 @@ use crate::machine::listening::ports_with_full_queues;
 /// accepted connection, and routers take up to four seconds to notice that connecting works again.
 const OVERLOAD_TTL: Duration = Duration::from_secs(10);
 
-/// When the queue of each instance was last seen full.
+/// The shortest time between two looks at the queues, however many reports a deployment causes.
+const CHECK_INTERVAL: Duration = Duration::from_millis(900);
+
+/// The recent looks at the queues.
 #[derive(Debug, Default)]
-pub(super) struct Overloads(BTreeMap<InstanceId, Instant>);
+pub(super) struct Overloads {
+    /// When the queue of each instance was last seen full.
+    seen_full: BTreeMap<InstanceId, Instant>,
+    last_check: Option<Instant>,
+}
 
 impl Overloads {
     /// Looks at the queues, and returns the instances that are overloaded.
@@ -34,7 +41,11 @@ impl Overloads {
                 .iter()
                 .filter(|one| one.state == InstanceState::Running)
         };
-        if running().any(|one| one.port.is_some()) {
+        let is_due = self
+            .last_check
+            .is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
+        if is_due && running().any(|one| one.port.is_some()) {
+            self.last_check = Some(Instant::now());
             match ports_with_full_queues() {
                 Ok(ports) => {
                     // The forwarder of an own network looks at the queue in there.
@@ -44,13 +55,14 @@ impl Overloads {
                                 || directories.instance(instance.id).overload_marker().exists()
                         })
                     });
-                    self.0.extend(full.map(|one| (one.id, Instant::now())));
+                    self.seen_full
+                        .extend(full.map(|one| (one.id, Instant::now())));
                 }
                 Err(error) => tracing::debug!(%error, "could not read the queues of sockets"),
             }
         }
-        self.0
+        self.seen_full
             .retain(|id, at| at.elapsed() < OVERLOAD_TTL && running().any(|one| one.id == *id));
-        self.0.keys().copied().collect()
+        self.seen_full.keys().copied().collect()
     }
 }

@@ -64,9 +64,17 @@ pub(super) fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
 pub(crate) fn ports_with_full_queues() -> io::Result<Vec<u16>> {
     list(ANY_PORT, |payload| {
         let is_full = u32_at(payload, QUEUE_OFFSET)? > u32_at(payload, BACKLOG_OFFSET)?;
-        let port = u16::from_be_bytes(*payload.get(PORT_AT..)?.first_chunk()?);
-        is_full.then_some(port)
+        is_full.then_some(port_of(payload)?)
     })
+}
+
+/// All ports on which a process listens.
+pub(crate) fn listening_ports() -> io::Result<Vec<u16>> {
+    list(ANY_PORT, port_of)
+}
+
+fn port_of(payload: &[u8]) -> Option<u16> {
+    Some(u16::from_be_bytes(*payload.get(PORT_AT..)?.first_chunk()?))
 }
 
 /// The result of `read` for the kernel's description of each socket.

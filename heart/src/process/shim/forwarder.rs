@@ -8,6 +8,7 @@ mod direct;
 mod incoming;
 mod name_servers;
 mod outgoing;
+mod pace;
 
 use std::fs::File;
 use std::io;
@@ -68,8 +69,8 @@ impl Forwarder {
                 .await?;
             netns.run(move || interfaces::configure(&commands)).await?;
             name_servers::start(&network.name_servers, &netns).await?;
-            incoming::start(network, &netns);
-            outgoing::start(network, &netns).await
+            let activity = incoming::start(network, &netns);
+            outgoing::start(network, &netns, activity).await
         })?;
         Ok(Self(runtime))
     }

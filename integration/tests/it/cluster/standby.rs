@@ -211,6 +211,37 @@ async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> 
     shop.finish().await
 }
 
+#[tokio::test]
+async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Result<()> {
+    let shop = Shop::start(true).await?;
+    let (primary, _) = shop.synced_pair().await?;
+    let direct = || async {
+        let filter = ["-Htn", "state", "established", "dst", "198.19.0.0/16"];
+        let listed = shop.cluster.run_on(primary, "ss", &filter).await.ok()?;
+        Some(listed.stdout.lines().count())
+    };
+    let server = shop.cluster.network.processes(primary)?;
+    let gate = server
+        .iter()
+        .find(|process| process.command_line().contains("pm server"));
+    let gate = gate.context("the primary has a supervisor")?;
+    eventually("the instance next to it has no relay", || async {
+        direct().await.filter(|count| *count > 0)
+    })
+    .await?;
+
+    gate.pause();
+    let cut = eventually("its connection is cut", || async {
+        direct().await.filter(|count| *count == 0)
+    })
+    .await;
+    let counted = shop.counts().await;
+    gate.resume();
+
+    cut.and(counted)?;
+    shop.finish().await
+}
+
 /// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
 /// first one.
 #[tokio::test]

@@ -14,15 +14,16 @@ use futures_util::future::join_all;
 use node::CachedFile;
 use parking_lot::Mutex;
 use tokio::net::lookup_host;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::NetnsThread;
+use super::pace::Pace;
 use crate::machine::addresses::{SUBNET, SUBNET_V6};
 use crate::machine::listening::RELAY;
 use crate::machine::tools::run_tool;
 use crate::sandbox::network::Confined;
 
-/// The time between two looks at the node's file.
+/// The shortest time between two looks at the node's file.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two lookups of the names of offered servers.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
@@ -48,7 +49,11 @@ pub(super) struct BoundaryKeeper {
 
 impl BoundaryKeeper {
     /// Installs the rules, and keeps them up to date. The program must not start if this fails.
-    pub(super) async fn start(confined: &Confined, netns: &NetnsThread) -> io::Result<Arc<Self>> {
+    pub(super) async fn start(
+        confined: &Confined,
+        netns: &NetnsThread,
+        pace: Pace,
+    ) -> io::Result<Arc<Self>> {
         let keeper = Arc::new(Self {
             confined: confined.clone(),
             netns: netns.clone(),
@@ -58,7 +63,7 @@ impl BoundaryKeeper {
         let mut servers = ServerAddresses::new();
         keeper.look_up(&mut servers).await;
         keeper.update(&servers).await?;
-        tokio::spawn(Arc::clone(&keeper).follow(servers));
+        tokio::spawn(Arc::clone(&keeper).follow(servers, pace));
         Ok(keeper)
     }
 
@@ -71,16 +76,18 @@ impl BoundaryKeeper {
                 .is_some_and(|boundary| boundary.open.contains(&address))
     }
 
-    async fn follow(self: Arc<Self>, mut servers: ServerAddresses) {
+    async fn follow(self: Arc<Self>, mut servers: ServerAddresses, mut pace: Pace) {
         let mut next_lookup = Instant::now() + LOOKUP_INTERVAL;
         loop {
-            sleep_until(Instant::now() + POLL_INTERVAL).await;
+            pace.wait(POLL_INTERVAL).await;
             if next_lookup <= Instant::now() {
                 self.look_up(&mut servers).await;
                 next_lookup = Instant::now() + LOOKUP_INTERVAL;
             }
             // After a failure, the last rules stay, and the next round tries again.
-            self.update(&servers).await.ok();
+            if self.update(&servers).await.is_err() {
+                pace.repeat();
+            }
         }
     }
 

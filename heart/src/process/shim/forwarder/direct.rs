@@ -1,18 +1,21 @@
 //! Lets the kernel carry the connections from an own network to managed servers on the same machine.
 //!
 //! A path exists only while its server listens, and the machine's firewall lets it through. At other times, new
-//! connections reach the relay, which waits for the server. Open connections are not affected.
+//! connections reach the relay, which waits for the server. Open connections are not affected, except after a failover:
+//! the old primary may be frozen, and its clients would wait forever.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use common::peers::Peer;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
 use super::NetnsThread;
 use crate::machine::listening::{PEERS, has_listener};
+use crate::machine::tools::run_tool;
 use crate::process::shim::interfaces;
 
 /// The address of the path that tests the firewall. It leads to the forwarder, because servers log empty connections.
@@ -22,54 +25,111 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel connects within microseconds, unless it drops the packet.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 
+/// An address inside, with its port on the machine.
+type Path = (SocketAddrV4, u16);
+
 /// The direct paths of one own network.
 pub(super) struct DirectPaths {
     netns: NetnsThread,
-    /// Each address inside, with its port on the machine.
-    installed: Vec<(SocketAddrV4, u16)>,
+    installed: Vec<Path>,
     probe_listener: Option<TcpListener>,
     next_probe: Instant,
     is_passable: bool,
+    /// The address of this node.
+    node: IpAddr,
+    /// Whether connections can be cut, which not every kernel supports; none until a standby needs it.
+    can_cut: Option<bool>,
+    /// The paths to primaries, on which connections may be open.
+    to_primaries: BTreeSet<Path>,
 }
 
 impl DirectPaths {
-    pub(super) fn new(netns: NetnsThread) -> Self {
+    pub(super) fn new(netns: NetnsThread, node: IpAddr) -> Self {
         Self {
             netns,
             installed: Vec::new(),
             probe_listener: None,
             next_probe: Instant::now(),
             is_passable: false,
+            node,
+            can_cut: None,
+            to_primaries: BTreeSet::new(),
         }
     }
 
-    /// Opens and closes paths. After a failure, the next call tries again.
-    pub(super) async fn update(&mut self, peers: &[(Ipv4Addr, Peer)]) {
-        let local = peers.iter().filter_map(|(address, peer)| {
-            Some((SocketAddrV4::new(*address, peer.port), peer.local_port?))
-        });
-        let mut wanted: Vec<_> = local
-            .filter(|(_, port)| has_listener(*port).unwrap_or(false))
-            .collect();
-        if !wanted.is_empty() && self.next_probe <= Instant::now() {
-            self.is_passable = self.probe().await.is_ok();
-            self.next_probe = Instant::now() + PROBE_INTERVAL;
+    /// Opens and closes paths. Returns false if another call must follow soon.
+    pub(super) async fn update(&mut self, peers: &[(Ipv4Addr, Peer)]) -> bool {
+        let paths = |port_of: &dyn Fn(&Peer) -> Option<u16>| -> Vec<Path> {
+            let path = |(address, peer): &(Ipv4Addr, Peer)| {
+                Some((SocketAddrV4::new(*address, peer.port), port_of(peer)?))
+            };
+            peers.iter().filter_map(path).collect()
+        };
+        let mut wanted = paths(&|peer| peer.local_port);
+        let primaries = paths(&|peer| local_primary(peer, self.node));
+        let is_needed = !wanted.is_empty() || !primaries.is_empty();
+        let is_probe_due = self.next_probe <= Instant::now();
+        if is_needed && is_probe_due {
+            self.probe(&primaries).await;
         }
-        wanted.retain(|_| self.is_passable);
+        if self.can_cut == Some(true) {
+            wanted.extend(&primaries);
+            self.to_primaries.extend(&primaries);
+        }
+        wanted.retain(|(_, port)| self.is_passable && has_listener(*port).unwrap_or(false));
+        self.install(wanted, &primaries).await.is_ok() && (is_probe_due || !is_needed)
+    }
+
+    /// Replaces the paths, and cuts the connections to former primaries.
+    async fn install(&mut self, wanted: Vec<Path>, primaries: &[Path]) -> io::Result<()> {
         if wanted != self.installed {
             let paths = wanted.clone();
-            if self
-                .netns
+            self.netns
                 .run(move || interfaces::set_paths("servers", &paths))
-                .await
-                .is_ok()
-            {
-                self.installed = wanted;
+                .await?;
+            self.installed = wanted;
+        }
+        while let Some(&former) = self
+            .to_primaries
+            .iter()
+            .find(|path| !primaries.contains(path))
+        {
+            // A server that has only lost its standby keeps its path.
+            if !self.installed.contains(&former) {
+                self.cut(former.0).await?;
             }
+            self.to_primaries.remove(&former);
+        }
+        Ok(())
+    }
+
+    /// Aborts the connections to an address inside.
+    async fn cut(&self, address: SocketAddrV4) -> io::Result<()> {
+        let cut = move || {
+            run_tool(
+                "ss",
+                &["--kill", "--tcp", "--numeric", "dst", &address.to_string()],
+                "",
+            )
+        };
+        self.netns.run(cut).await.map(drop)
+    }
+
+    /// Tests the firewall, and once whether connections to primaries could be cut.
+    async fn probe(&mut self, primaries: &[Path]) {
+        let connection = self.connect_to_probe().await;
+        self.is_passable = connection.is_ok();
+        self.next_probe = Instant::now() + PROBE_INTERVAL;
+        if let Ok((client, _server)) = connection
+            && self.can_cut.is_none()
+            && !primaries.is_empty()
+        {
+            self.can_cut = Some(self.cut(PROBE).await.is_ok() && client.peer_addr().is_err());
         }
     }
 
-    async fn probe(&mut self) -> io::Result<()> {
+    /// Both ends of a connection through the firewall.
+    async fn connect_to_probe(&mut self) -> io::Result<(TcpStream, TcpStream)> {
         let listener = match &mut self.probe_listener {
             Some(listener) => listener,
             empty @ None => {
@@ -85,6 +145,15 @@ impl DirectPaths {
         // A reset leaves no socket behind for a minute.
         socket2::SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let connected = async { tokio::try_join!(socket.connect(PROBE.into()), listener.accept()) };
-        timeout(PROBE_TIMEOUT, connected).await?.map(drop)
+        let (client, (server, _)) = timeout(PROBE_TIMEOUT, connected).await??;
+        Ok((client, server))
     }
+}
+
+/// The port of a database with a standby, if its primary is on this node.
+fn local_primary(peer: &Peer, node: IpAddr) -> Option<u16> {
+    let target: SocketAddr = peer.targets.first()?.parse().ok()?;
+    // The node's address may have gone to another machine since the start.
+    let is_here = || target.ip() == node && std::net::UdpSocket::bind((node, 0)).is_ok();
+    (peer.fails_over && is_here()).then_some(target.port())
 }

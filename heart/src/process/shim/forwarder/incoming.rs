@@ -8,6 +8,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::rules::tcp::PORT_PREAMBLE;
@@ -17,8 +18,9 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::pace::Activity;
 use super::{NetnsThread, listen, socket};
-use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::listening::{
     FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses,
     ports_with_full_queues,
@@ -29,7 +31,7 @@ use crate::sandbox::network::Network;
 
 /// The wait for a preamble, with time for a lost packet. It delays clients that expect the program to speak first.
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time between checks whether the program still listens.
+/// The time between checks whether the program still listens, while it gets connections.
 const LISTEN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The ports of the program.
@@ -41,20 +43,31 @@ struct ProgramPorts {
     declared: Vec<u16>,
     /// The file that tells the heart of a full queue.
     overload_marker: PathBuf,
+    /// True if a connection has arrived since the last look at the queue.
+    may_be_full: AtomicBool,
+    activity: Activity,
 }
 
-pub(super) fn start(network: &Network, netns: &NetnsThread) {
+/// Begins to accept connections. Returns the signal that they give.
+pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
+    let listener = local::listen(&network.directory, local::FORWARDER_SOCKET);
+    // The heart nudges only instances, and not builds or one-off commands.
+    let instances = Directories::new(network.heart.clone()).instances();
+    let activity =
+        Activity::new(listener.is_ok() && network.directory.parent() == Some(&instances));
     let ports = Arc::new(ProgramPorts {
         netns: netns.clone(),
         main: Mutex::default(),
         declared: network.tcp_ports.clone(),
         overload_marker: WorkDirectory::at(network.directory.clone()).overload_marker(),
+        may_be_full: AtomicBool::new(true),
+        activity: activity.clone(),
     });
     if let Some((outside, port)) = network.incoming {
         tokio::spawn(Arc::clone(&ports).mirror(outside, port));
     }
     // On a full disk, the allocated port still works.
-    if let Ok(listener) = local::listen(&network.directory, local::FORWARDER_SOCKET) {
+    if let Ok(listener) = listener {
         tokio::spawn(async move {
             relay::serve(
                 || listener.accept(),
@@ -63,13 +76,14 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) {
             .await;
         });
     }
+    activity
 }
 
 impl ProgramPorts {
     /// Listens on the allocated port while the program listens on its own, so that the heart's checks see the same as
     /// for any other instance.
     async fn mirror(self: Arc<Self>, outside: SocketAddr, port: u16) {
-        let begin = Instant::now();
+        let (begin, mut pace) = (Instant::now(), self.activity.pace());
         let mut serving: Option<tokio::task::JoinHandle<()>> = None;
         loop {
             // If the check itself fails, nothing changes.
@@ -95,30 +109,50 @@ impl ProgramPorts {
                 }
             }
             if serving.is_some() {
-                self.report_overload(port).await;
+                if self.may_be_full.swap(false, Ordering::Relaxed)
+                    && self.report_overload(port).await
+                {
+                    self.note_connection();
+                }
+                pace.wait(LISTEN_CHECK_INTERVAL).await;
+                continue;
             }
-            let delay = match serving {
-                Some(_) => LISTEN_CHECK_INTERVAL,
-                None if begin.elapsed() < FAST_POLL_PERIOD => FAST_POLL_INTERVAL,
-                None => SLOW_POLL_INTERVAL,
+            let delay = if begin.elapsed() < FAST_POLL_PERIOD {
+                FAST_POLL_INTERVAL
+            } else {
+                SLOW_POLL_INTERVAL
             };
             sleep_until(Instant::now() + delay).await;
         }
     }
 
     /// The allocated port accepts all connections, so the heart cannot see there that the program's queue is full.
-    async fn report_overload(&self, port: u16) {
+    /// Returns true if it is.
+    async fn report_overload(&self, port: u16) -> bool {
         let full = self.netns.run(ports_with_full_queues).await;
+        let is_full = full.is_ok_and(|ports| ports.contains(&port));
         // On a full disk, routers still notice the slow responses.
-        if full.is_ok_and(|ports| ports.contains(&port)) {
+        if is_full {
             std::fs::write(&self.overload_marker, "").ok();
         } else {
             std::fs::remove_file(&self.overload_marker).ok();
         }
+        is_full
+    }
+
+    fn note_connection(&self) {
+        self.may_be_full.store(true, Ordering::Relaxed);
+        self.activity.note();
     }
 
     async fn hand_over(self: Arc<Self>, mut client: UnixStream) -> io::Result<()> {
-        let target = self.find(client.read_u16().await?).await?;
+        // A nudge of the heart names no port.
+        let port = client
+            .read_u16()
+            .await
+            .inspect_err(|_| self.activity.note())?;
+        self.note_connection();
+        let target = self.find(port).await?;
         let socket = self.netns.socket(target).await?;
         // If the program's queue is full, the client waits and gives up as it would for a direct connection.
         tokio::select! {
@@ -128,6 +162,7 @@ impl ProgramPorts {
     }
 
     async fn forward(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
+        self.note_connection();
         let port = if self.declared.is_empty() {
             0
         } else {

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::NetnsThread;
 use super::boundary::BoundaryKeeper;
 use super::direct::DirectPaths;
+use super::pace::{Activity, Pace};
 use crate::machine::listening::{RELAY, peer_addresses};
 use crate::process::shim::{interfaces, relay};
 use crate::sandbox::network::Network;
@@ -32,9 +33,9 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a heart that should wake an instance. Its agent may be frozen while the instance runs.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before another attempt to connect, and between two looks at databases that can fail over or restart.
+/// The pause before another attempt to connect, and the shortest between two looks at databases that can fail over or restart.
 const SHORT_DELAY: Duration = Duration::from_millis(100);
-/// The pause between two looks at other peers.
+/// The shortest pause between two looks at other peers.
 const LONG_DELAY: Duration = Duration::from_secs(1);
 /// The line after which `/etc/hosts` has the peers that appeared after the start.
 const ADDED_HOSTS: &str = "\n# Other applications\n";
@@ -51,9 +52,14 @@ struct Peers {
     boundary: Option<Arc<BoundaryKeeper>>,
 }
 
-pub(super) async fn start(network: &Network, netns: &NetnsThread) -> io::Result<()> {
+pub(super) async fn start(
+    network: &Network,
+    netns: &NetnsThread,
+    activity: Activity,
+) -> io::Result<()> {
+    let pace = activity.pace();
     let boundary = match &network.confined {
-        Some(confined) => Some(BoundaryKeeper::start(confined, netns).await?),
+        Some(confined) => Some(BoundaryKeeper::start(confined, netns, activity.pace()).await?),
         None => None,
     };
     let peers = Arc::new(Peers {
@@ -85,12 +91,18 @@ pub(super) async fn start(network: &Network, netns: &NetnsThread) -> io::Result<
             .await;
         });
     }
-    let mut direct = network.has_veth.then(|| DirectPaths::new(netns.clone()));
+    let mut direct = network
+        .has_veth
+        .then(|| DirectPaths::new(netns.clone(), network.node));
     // The first connections of a program often last as long as it does.
     if let Some(direct) = &mut direct {
         direct.update(&peers.current()).await;
     }
-    tokio::spawn(peers.follow(direct, network.directory.join("hosts"), network.peers.len()));
+    tokio::spawn(peers.follow(
+        direct,
+        (network.directory.join("hosts"), network.peers.len()),
+        pace,
+    ));
     Ok(())
 }
 
@@ -117,8 +129,8 @@ impl Peers {
     async fn follow(
         self: Arc<Self>,
         mut direct: Option<DirectPaths>,
-        hosts: PathBuf,
-        named: usize,
+        (hosts, named): (PathBuf, usize),
+        mut pace: Pace,
     ) {
         let mut written = named;
         loop {
@@ -127,13 +139,16 @@ impl Peers {
             if all.len() > written && add_hosts(&hosts, &all[named..]).is_ok() {
                 written = all.len();
             }
-            if let Some(direct) = &mut direct {
-                direct.update(&all).await;
+            if let Some(direct) = &mut direct
+                && !direct.update(&all).await
+            {
+                pace.repeat();
             }
             let is_urgent = all
                 .iter()
                 .any(|(_, peer)| peer.fails_over || peer.local_port.is_some());
-            sleep_until(Instant::now() + if is_urgent { SHORT_DELAY } else { LONG_DELAY }).await;
+            pace.wait(if is_urgent { SHORT_DELAY } else { LONG_DELAY })
+                .await;
         }
     }
 
