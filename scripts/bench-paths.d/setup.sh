@@ -5,6 +5,8 @@ router=http://$front:4253 https_port=4254
 responder='location / { return 200 hello; } location /close { keepalive_timeout 0; return 200 hello; }'
 # The router logs each request, so nginx does too where it takes the router's place.
 access_log='access_log access.log combined buffer=64k;'
+tls='ssl_protocols TLSv1.3; ssl_certificate cert.pem; ssl_certificate_key key.pem;'
+files=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 postgres=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
 namespace=pm-bench-$$
 declare -A agents=()
@@ -96,8 +98,14 @@ start_nginx() { # machine listen server-directives [http-directives]
 
 start_proxy() { # listen backend [server-directives]
     start_nginx front "$1" "$access_log ${3:-}
-        location / { proxy_pass http://backend; proxy_http_version 1.1; proxy_set_header Connection ''; }" \
+        location / { proxy_pass ${scheme:-http}://backend; proxy_http_version 1.1; proxy_set_header Connection ''; }" \
         "upstream backend { server $2; keepalive 64; keepalive_requests 1000000000; }"
+}
+
+make_certificate() {
+    quietly openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem \
+        -subj /CN=localhost -addext subjectAltName=DNS:localhost,DNS:web.secure.default.localhost \
+        -addext basicConstraints=CA:FALSE
 }
 
 # The same pool as that of an instance.
@@ -131,9 +139,9 @@ pgbench_in() { # application [flags…]
 }
 
 deploy_responder() { # application machine [key-of-the-type] [key-of-the-manifest]
-    mkdir "$1"
+    mkdir -p "$1"
     nginx_config PORT "$responder" >"$1/nginx.conf"
-    cat >"$1/start" <<TEXT
+    [ -f "$1/start" ] || cat >"$1/start" <<TEXT
 sed "s/PORT/\$PORT/" nginx.conf >/tmp/nginx.conf
 exec $(command -v nginx) -p /tmp -e stderr -c nginx.conf -g 'daemon off;'
 TEXT
@@ -148,6 +156,16 @@ instances:
 ${4:-}
 TEXT
     quietly pm deploy "./$1"
+}
+
+# Runs a page with one query twice: as an application, and by hand.
+deploy_django() { # machine port-of-the-one-by-hand
+    quietly python3 -m pip install --target django 'django<6' gunicorn
+    cp "$files/page.py" django
+    echo 'exec /usr/bin/python3 -m gunicorn --bind ":$PORT" --workers 2 page' >django/start
+    (cd django && /usr/bin/python3 page.py)
+    deploy_responder django "$1"
+    (cd django && PORT=$2 on "$1" sh start >../gunicorn.log 2>&1 &)
 }
 
 # The application, and with it pgbench, always runs on `front`.
