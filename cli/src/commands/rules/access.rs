@@ -65,7 +65,7 @@ pub(crate) enum AccessVerb {
         /// Paths such as /hooks, each with everything below it.
         #[arg(required = true)]
         paths: Vec<String>,
-        /// Protect them again instead.
+        /// Restrict them again instead.
         #[arg(long)]
         remove: bool,
     },
