@@ -36,6 +36,7 @@ pub mod notifications;
 pub mod offers;
 pub mod packages;
 mod problem;
+pub mod protection;
 pub mod recovery;
 pub mod registries;
 pub mod repositories;

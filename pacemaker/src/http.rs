@@ -45,6 +45,7 @@ mod offers;
 mod openapi;
 mod packages;
 mod peer;
+mod protection;
 mod protocol;
 mod recovery;
 mod registries;
@@ -120,6 +121,8 @@ pub(crate) use crate::http::certificates::Certificates;
 use crate::http::endpoint::Route;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::fresh::ReadBarrier;
+use crate::http::protection::guard::{self, Guard};
+use crate::http::protection::policy::Policy;
 use crate::leader::Leader;
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::statistics::Rounds;
@@ -273,6 +276,15 @@ impl Api {
         })
     }
 
+    /// The address at which users and forges reach a path of the API or the console.
+    fn public_url(&self, path: &str) -> String {
+        let url = self.read(|state| {
+            let host = state.api_hostname().unwrap_or_default();
+            state.addresses(self.routers).url(&host)
+        });
+        format!("{}{path}", url.trim_end_matches('/'))
+    }
+
     /// Fails while the leader cannot reach this pacemaker, whose state then stays behind.
     fn check_reachable(&self) -> ApiResult<()> {
         let Some(leader) = self.members.cut_off_leader() else {
@@ -297,7 +309,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             waits: declared.waits,
             route: declared.path,
         };
-        let handler = if declared.is_fresh {
+        let mut handler = if declared.is_fresh {
             let fresh = ReadBarrier {
                 api: Arc::clone(api),
                 is_watch: declared.is_watch(),
@@ -316,19 +328,20 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             by_path.insert(path, merged);
         };
         if declared.is_compared {
-            add(
-                dry_run_path(declared.path),
-                handler
-                    .clone()
-                    .layer(from_fn_with_state(Arc::clone(api), comparison::dry_run)),
-            );
-            add(
-                declared.path.to_owned(),
-                handler.layer(from_fn_with_state(Arc::clone(api), comparison::report)),
-            );
-        } else {
-            add(declared.path.to_owned(), handler);
+            let dry_run = from_fn_with_state(Arc::clone(api), comparison::dry_run);
+            add(dry_run_path(declared.path), handler.clone().layer(dry_run));
+            handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::report));
         }
+        let (path, policy) = (declared.path, Policy::of(&declared));
+        if policy != Policy::Free {
+            let guard = Guard {
+                api: Arc::clone(api),
+                endpoint: Arc::new(declared),
+                policy,
+            };
+            handler = handler.layer(from_fn_with_state(guard, guard::middleware));
+        }
+        add(path.to_owned(), handler);
     }
     let mut router = Router::new();
     for (path, methods) in by_path {

@@ -389,6 +389,7 @@ names_one!(
     String,
     TokenId,
     WorkspaceStub,
+    u64,
 );
 
 impl<T: fmt::Display, U: fmt::Display> Names for (T, U) {

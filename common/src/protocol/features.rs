@@ -174,6 +174,8 @@ features! {
         InheritedVolumes: "volumes that inherit kept directories",
         SetAsideCopies: "the places and times of data that was set aside",
         CompleteClusterBackups: "scheduled backups of the cluster with its services, and accepting the risk without them",
+        Protection: "protected applications",
+        RepositoryWatches: "polling a repository, and waiting for its checks",
     ],
 }
 

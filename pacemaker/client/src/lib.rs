@@ -51,6 +51,13 @@ pub struct Client {
 }
 
 impl Client {
+    /// Passes on what the cluster says about the points to return to of protected applications.
+    #[must_use]
+    pub fn reporting_points(mut self, report: fn(&str)) -> Self {
+        self.transport.report_point = Some(report);
+        self
+    }
+
     /// Creates a client for these endpoints (`http://host:port`) with this bearer token.
     ///
     /// # Errors

@@ -9,10 +9,12 @@ mod route;
 
 use std::time::Duration;
 
+use common::api::protection::RETURN_POINT;
 use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
 use host::Backoff;
 use node::tls::Tls;
+use reqwest::header::RETRY_AFTER;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde::Serialize;
@@ -51,6 +53,8 @@ pub(crate) struct Transport {
     route: Route,
     /// Marked as sensitive, so that it is never printed. None for nodes, which present certificates.
     authorization: Option<HeaderValue>,
+    /// Tells the user about the points to return to that requests cause.
+    pub(crate) report_point: Option<fn(&str)>,
 }
 
 /// Completes a request. It is a trait object, so that the retries are compiled once, and not for each endpoint.
@@ -92,6 +96,7 @@ impl Transport {
             http,
             route,
             authorization: Some(authorization),
+            report_point: None,
         })
     }
 
@@ -101,6 +106,7 @@ impl Transport {
             route: Route::new(endpoints)?,
             http: Http::for_node(tls)?,
             authorization: None,
+            report_point: None,
         })
     }
 
@@ -110,6 +116,7 @@ impl Transport {
             route: Route::new(endpoints)?,
             http: Http::pinned(endpoints, authority)?,
             authorization: None,
+            report_point: None,
         })
     }
 
@@ -224,6 +231,12 @@ impl Transport {
                 }
                 Ok(response) => {
                     self.route.prefer(&candidate);
+                    let points = response.headers().get_all(RETURN_POINT).iter();
+                    for (text, report) in
+                        points.filter_map(|text| text.to_str().ok().zip(self.report_point))
+                    {
+                        report(text);
+                    }
                     return Ok(response);
                 }
                 Err(error) => failed = Some(error),
@@ -327,18 +340,27 @@ impl Transport {
     ) -> Result<Response, Error> {
         let (action, method) = (endpoint.action, method(endpoint));
         let policy = RetryPolicy::UntilSettled;
-        let response = self
-            .send(action, method, path, policy, |request| {
-                let mut request = request.json(body);
-                if let Some(timeout) = endpoint.timeout {
-                    request = request.timeout(timeout);
-                }
-                match key {
-                    Some(key) => request.header(IDEMPOTENCY_KEY, key),
-                    None => request,
-                }
-            })
-            .await?;
+        let build = |request: RequestBuilder| {
+            let mut request = request.json(body);
+            if let Some(timeout) = endpoint.timeout {
+                request = request.timeout(timeout);
+            }
+            match key {
+                Some(key) => request.header(IDEMPOTENCY_KEY, key),
+                None => request,
+            }
+        };
+        let response = loop {
+            let response = self
+                .send(action, method.clone(), path, policy, build)
+                .await?;
+            // The pacemaker has waited a moment for the backups of a protected application, which are not done yet.
+            if response.status() != StatusCode::CONFLICT
+                || !response.headers().contains_key(RETRY_AFTER)
+            {
+                break response;
+            }
+        };
         accept(action, response).await
     }
 

@@ -110,6 +110,9 @@ commands! {
     users::sessions { LogIn, LogOut }
     users::ssh_keys { AddSshKey, RemoveSshKey }
     users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }
+    protection { Protect, SetApprovers }
+    protection::approvals { AskApproval, DecideApproval, UseApproval }
+    protection::points { MarkPoint }
     registries { SetRegistry }
     releases::change { ChangeSettings }
     releases::reveal { RevealVariable }

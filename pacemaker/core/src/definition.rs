@@ -75,6 +75,7 @@ impl State {
             detached: _, borrowed: _, going: _, staying: _, origins: _, carry_over: _, scalings: _, expires: _,
             is_resuming: _, needs_release: _, last_set: _, followed: _,
             page_check: _, watch: _, trouble: _, update: _, update_sets: _,
+            protection: _,
  server_major: _,
         } = application;
         let ApplicationRules {

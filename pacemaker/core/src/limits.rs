@@ -79,6 +79,14 @@ pub const FINAL_BACKUPS_MAX: usize = 1_000;
 /// How long data is kept after a restore or an import has replaced it. People notice a wrong restore within days, and
 /// the data takes as much disk space as before.
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);
+/// How long the changes to a protected application can be undone: long enough to notice them after a long weekend.
+pub const PROTECTED_PERIOD: Span = Span::seconds(7 * 24 * 60 * 60);
+/// The age up to which a backup serves as a point to return to. A deployment and its commands then share one.
+pub const RECENT_BACKUP: Span = Span::seconds(10 * 60);
+/// The points of an application after which only a new backup makes another. That adds at most a thousand in a week.
+pub const POINTS_MAX: usize = 200;
+/// The requests that wait for an approver: more than people would read.
+pub const APPROVAL_REQUESTS_MAX: usize = 100;
 /// The window of point-in-time recovery: as far back as the nightly backups reach.
 pub const RECOVERY_WINDOW: Span = Span::seconds(7 * 24 * 60 * 60);
 /// Stored files in the archive of one service, of about 300 bytes of state each. A week of constant writes has 170

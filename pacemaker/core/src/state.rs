@@ -35,6 +35,7 @@ use crate::records::network::ClusterNetwork;
 use crate::records::nodes::{JoinGrant, NodeRecord, NodeSummary};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
+use crate::records::protection::Approvals;
 use crate::records::services::Offers;
 use crate::records::settings::{Registry, Sealed};
 use crate::records::usage::UsageLedger;
@@ -180,6 +181,9 @@ pub struct State {
     /// The deployments in progress that end with a copy of data, by their targets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) transfers: BTreeMap<ApplicationId, DataTransfer>,
+    /// The approvers of protected applications, and the requests that wait for them.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub(crate) approvals: Approvals,
 }
 
 impl State {

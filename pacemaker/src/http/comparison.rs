@@ -14,6 +14,7 @@ use common::api::ProblemCode;
 use common::api::comparison::{Difference, DryRun, comparison_id};
 use common::api::stories::JobStory;
 use common::digest::Digest;
+use common::id::Generation;
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome, Rejection};
@@ -155,6 +156,29 @@ pub(super) async fn dry_run(
     .into_response()
 }
 
+/// The comparison of a real request, as an extension of its response.
+#[derive(Clone)]
+struct Compared(Vec<Difference>);
+
+/// Runs a real request on a copy of the state. Returns the last log index before it, the state after it, and its
+/// comparison; or else the response that refuses it.
+pub(super) async fn try_out(
+    api: &Api,
+    request: Request,
+    next: Next,
+) -> Result<(Generation, State, Vec<Difference>), Response> {
+    let copy = api.replica.copy().state;
+    let before = copy.applied();
+    let handled = async { (next.run(request).await, COPY.with(RefCell::take)) };
+    let (mut response, after) = COPY
+        .scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled))
+        .await;
+    match response.extensions_mut().remove() {
+        Some(Compared(comparison)) => Ok((before, after, comparison)),
+        None => Err(response),
+    }
+}
+
 /// Adds the comparison to a response that is a JSON object.
 pub(super) async fn report(
     extract::State(api): extract::State<Arc<Api>>,
@@ -166,6 +190,7 @@ pub(super) async fn report(
         return Ok(response);
     };
     let (mut parts, body) = response.into_parts();
+    parts.extensions.insert(Compared(comparison.clone()));
     let bytes = to_bytes(body, usize::MAX)
         .await
         .map_err(|error| Failure::internal("adding a comparison", &error))?;

@@ -45,6 +45,7 @@ impl Route {
 pub(crate) struct EndpointDeclaration {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
+    pub(crate) action: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) access: Access,
     pub(crate) is_fresh: bool,
@@ -149,6 +150,7 @@ impl EndpointDeclaration {
         Self {
             method: endpoint.method.as_str(),
             path: endpoint.path,
+            action: endpoint.action,
             summary: endpoint.summary,
             access: endpoint.access,
             is_fresh: endpoint.is_fresh,

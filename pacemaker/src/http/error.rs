@@ -78,6 +78,13 @@ impl Failure {
         self
     }
 
+    /// The same with a text, unless it has characters that no header may have.
+    pub(crate) fn with_text_header(mut self, name: HeaderName, text: &str) -> Self {
+        self.headers
+            .extend(HeaderValue::try_from(text).map(|value| (name, value)));
+        self
+    }
+
     /// What the request names does not exist.
     pub(crate) fn not_found(code: &str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, code, "Not found.", detail)

@@ -257,7 +257,9 @@ fn program_of(command: &[String]) -> ApiResult<String> {
 }
 
 /// The command to run, and the bytes that arrived after it.
-async fn first_frame<T: DeserializeOwned>(chunks: &mut BodyDataStream) -> ApiResult<(T, Vec<u8>)> {
+pub(super) async fn first_frame<T: DeserializeOwned>(
+    chunks: &mut BodyDataStream,
+) -> ApiResult<(T, Vec<u8>)> {
     let invalid = || {
         Failure::bad_request(
             "run_invalid",

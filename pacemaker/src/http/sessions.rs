@@ -56,6 +56,35 @@ struct VerifiedLogin {
 }
 
 async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResult<SessionView> {
+    let hash = call.body.hash.clone();
+    let proposed = match verify(&api, call.body, call.sender.0).await? {
+        Some(login) => api.propose(by_user(login, Command::LogIn)).await.map(drop),
+        // The client repeats the request because it lost the answer.
+        None => Ok(()),
+    };
+    find_session(&api, &hash).ok_or_else(|| {
+        let ended =
+            || Failure::not_found("session_not_found", "The login was ended in the meantime.");
+        proposed.err().unwrap_or_else(ended)
+    })
+}
+
+/// The command for a login, with its user as the author.
+pub(super) fn by_user(login: LogIn, command: impl FnOnce(LogIn) -> Command) -> Command {
+    let author = Author {
+        name: login.person.to_string(),
+        address: login.address,
+    };
+    let key = random_key().unwrap_or_else(|| format!("login {}", login.hash.as_str()));
+    command(login).with_key(key).with_author(Some(author))
+}
+
+/// Checks the proof of a login. Returns none if its session already exists.
+pub(super) async fn verify(
+    api: &Api,
+    request: LogInRequest,
+    address: Option<IpAddr>,
+) -> ApiResult<Option<LogIn>> {
     if !api.is_ready() {
         return Err(Failure::unavailable(
             "not_ready",
@@ -64,13 +93,10 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
     }
     // Always, so that the duration does not reveal which users exist.
     api.catch_up().await;
-    let LogInRequest { hash, proof } = call.body;
-    let known = || find_session(&api, &hash);
-    // The client repeats the request because it lost the answer.
-    if let Some(session) = known() {
-        return Ok(session);
+    let LogInRequest { hash, proof } = request;
+    if find_session(api, &hash).is_some() {
+        return Ok(None);
     }
-    let address = call.sender.0;
     let checked = match proof {
         LogInProof::Password {
             name,
@@ -79,49 +105,37 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
             new_password,
         } => {
             new_password.as_ref().map_or(Ok(()), check_strength)?;
-            let mut checked = with_password(&api, name, &password, address).await?;
-            checked.code = check_code(&api, &checked.user, code.as_ref())?;
+            let mut checked = with_password(api, name, &password, address).await?;
+            checked.code = check_code(api, &checked.user, code.as_ref())?;
             if let Some(new) = &new_password {
-                checked.password = Some(hash_password(&api, new).await?);
+                checked.password = Some(hash_password(api, new).await?);
             }
             checked
         }
         LogInProof::Invitation {
             invitation,
             new_password,
-        } => with_invitation(&api, &invitation, &new_password).await?,
+        } => with_invitation(api, &invitation, &new_password).await?,
         LogInProof::Provider {
             id_token,
             access_token,
         } => {
             // Each attempt makes this pacemaker ask the provider.
             api.logins.guesses.take_address(address)?;
-            let checked = with_provider(&api, &id_token, access_token.as_ref(), &hash).await?;
+            let checked = with_provider(api, &id_token, access_token.as_ref(), &hash).await?;
             api.logins.guesses.refund_address(address);
             checked
         }
     };
-    let author = Author {
-        name: checked.user.to_string(),
-        address,
-    };
-    let command = Command::LogIn(LogIn {
+    Ok(Some(LogIn {
         person: checked.user,
-        hash: hash.clone(),
+        hash,
         expires: wall_clock().after(checked.counts),
         address,
         proof: checked.proof,
         code: checked.code,
         password: checked.password,
-    });
-    let key = random_key().unwrap_or_else(|| format!("login {}", hash.as_str()));
-    let command = command.with_key(key).with_author(Some(author));
-    match api.propose(command).await {
-        Ok(_) => known().ok_or_else(|| {
-            Failure::not_found("session_not_found", "The login was ended in the meantime.")
-        }),
-        Err(failure) => known().ok_or(failure),
-    }
+    }))
 }
 
 fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {

@@ -5,10 +5,10 @@ use crate::http::endpoint::Route;
 use crate::http::{
     account, applications, backups, buckets, certificates, changes, clocks, cluster,
     cluster_backups, crons, disks, dns, domains, git, hostnames, imports, isolation, jobs, join,
-    keep, log_drains, log_search, moves, network, nodes, notifications, offers, packages, recovery,
-    registries, replicas, reports, repositories, routes, rules, runs, runtimes, second_factor,
-    services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, usage,
-    user_tokens, why, workspaces,
+    keep, log_drains, log_search, moves, network, nodes, notifications, offers, packages,
+    protection, recovery, registries, replicas, reports, repositories, routes, rules, runs,
+    runtimes, second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens,
+    upgrades, usage, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -59,6 +59,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         imports::endpoints,
         upgrades::endpoints,
         buckets::endpoints,
+        protection::endpoints,
         recovery::endpoints,
         standby::endpoints,
         settings::endpoints,

@@ -432,4 +432,5 @@ pub(crate) fn is_removable(application: &Application, version: &Version) -> bool
             .flat_map(|one| one.adopted.values())
             .all(|origin| *origin != version.number)
         && application.warm.map(|warm| warm.version) != number
+        && !application.is_kept_for_point(version.number)
 }

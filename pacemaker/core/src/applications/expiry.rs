@@ -73,6 +73,9 @@ impl State {
 
     /// The length of an application's notice, if it must begin now or is over.
     fn due_notice(&self, application: &Application, now: Timestamp) -> Option<Span> {
+        if application.protection.is_some() {
+            return None;
+        }
         let lifetime = self.workspaces.get(&application.workspace)?.policy.expiry?;
         let notice = Span(lifetime.0 / 4).min(NOTICE_MAX);
         let released = application.versions.values().next_back()?.created;

@@ -123,6 +123,7 @@ fn is_dispensable(application: &Application, version: &Version) -> bool {
         && version.number.0 != application.last_version
         && application.current != number
         && application.previous != number
+        && !application.is_kept_for_point(version.number)
         && !is_last_user(application, version)
 }
 

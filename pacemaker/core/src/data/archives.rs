@@ -190,7 +190,9 @@ impl Backups {
         let is_old = |time: Timestamp| now.since(time) > RECOVERY_WINDOW;
         let is_expired = |first: &usize| match chains.get(*first..) {
             // A chain without changes ends early, but its data was current until the next one began.
-            Some(rest @ [_, next, ..]) => is_old(next.since()) || exceeds_limits(rest),
+            Some(rest @ [_, next, ..]) => {
+                is_old(next.since()) || !self.is_protected && exceeds_limits(rest)
+            }
             Some([last]) => self.schedule().is_none() && is_old(last.until()),
             Some([]) | None => false,
         };

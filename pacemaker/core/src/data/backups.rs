@@ -173,7 +173,7 @@ impl Application {
 
 impl Transition<'_> {
     /// Gives an order its number and its author, and makes it the present one.
-    pub(super) fn submit_order(
+    pub(crate) fn submit_order(
         &mut self,
         id: ApplicationId,
         service: &ServiceName,

@@ -198,7 +198,7 @@ impl State {
     }
 
     /// True while the files of a service, or of its server, are moving to another node or being upgraded.
-    pub(super) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
+    pub(crate) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
         let server = self.server_of(application.id, service);
         let is_moving = |one: &Application| {
             one.outgoing_move().is_some() || one.is_held && !one.has_holding_order()

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::records::crons::RunPhase;
+use crate::records::protection::ApprovalRequest;
 use crate::records::repositories::{BRANCH, FetchRecord};
 use crate::records::users::{PLATFORM, Scope};
 use crate::state::State;
@@ -158,6 +159,7 @@ impl State {
                 &problem,
             )
         }));
+        alerts.extend(self.waiting_requests(now));
         alerts.extend(self.refused_certificate());
         alerts.extend(
             self.expiring_certificates(now)
@@ -175,6 +177,21 @@ impl State {
                 }),
         );
         alerts
+    }
+
+    /// The requests that wait for an approver.
+    fn waiting_requests(&self, now: Timestamp) -> impl Iterator<Item = Alert> {
+        let waiting = self
+            .open_requests(now)
+            .filter(|request| request.view.approved_by.is_none());
+        waiting.map(|ApprovalRequest { scope, view, .. }| {
+            let title = format!("{} wants to {}", view.by, view.action);
+            let text = format!(
+                "This waits for an approver, because {}.\n{}",
+                view.reason, view.url
+            );
+            Alert::new(*scope, format!("approval/{}", view.number), &title, &text).at(view.created)
+        })
     }
 
     /// One alert for each machine that has problems. A dead machine has several, and also explains those of the whole

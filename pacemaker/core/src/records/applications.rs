@@ -31,6 +31,7 @@ use super::settings::{Imported, Sealed};
 use crate::records::backups::Backups;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
+use crate::records::protection::Protection;
 use crate::records::replication::{FileStandby, Replication};
 use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
@@ -217,6 +218,9 @@ pub struct Application {
     /// The set of backups from before each of the last safe updates, by the release that it brought.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub update_sets: BTreeMap<VersionNumber, u64>,
+    /// Set while it is protected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protection: Option<Box<Protection>>,
 }
 
 /// An automatic change of a type's quantity.
@@ -391,6 +395,7 @@ impl Application {
             data_node: None,
             is_held: false,
             last_set: None,
+            protection: None,
             is_resuming: false,
             needs_release: false,
             has_files: false,

@@ -15,6 +15,9 @@ use super::backups::archives::Archive;
 use crate::records::services::Move;
 use crate::records::settings::Sealed;
 
+/// The author of the backups that are made for points to return to.
+pub const POINT_AUTHOR: &str = "pm protect";
+
 /// The backups of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {
@@ -51,6 +54,9 @@ pub struct Backups {
     /// Data next to the live data that must be deleted, by the orders that put it there.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub discarded: BTreeSet<u64>,
+    /// True while its application is protected, so that no limit drops anything from the last week.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_protected: bool,
 }
 
 /// The data of a service at some time.

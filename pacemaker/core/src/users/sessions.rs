@@ -149,7 +149,11 @@ impl LogCommand for LogIn {
 
 impl LogIn {
     /// Returns the user if the proof is still valid.
-    fn authenticate(&self, state: &State, now: Timestamp) -> Result<(UserName, User), Rejection> {
+    pub(crate) fn authenticate(
+        &self,
+        state: &State,
+        now: Timestamp,
+    ) -> Result<(UserName, User), Rejection> {
         let users = &state.people.persons;
         let by_name = users.get(&self.person);
         let found = match &self.proof {

@@ -66,6 +66,7 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
         "application" => generator.subschema_for::<ApplicationId>(),
         "digest" => generator.subschema_for::<Digest>(),
         "channel" => generator.subschema_for::<ChannelId>(),
+        "approval" => generator.subschema_for::<u64>(),
         "drain" => generator.subschema_for::<LogDrainId>(),
         "instance" => generator.subschema_for::<InstanceId>(),
         "job" => generator.subschema_for::<JobId>(),

@@ -7,9 +7,9 @@ use common::api::tokens::CreateToken;
 use common::api::{
     account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
     crons, definitions, dns, documents, domains, git, imports, instances, jobs, log_drains, nodes,
-    notifications, offers, packages, recovery, registries, repositories, routes, rules, runs,
-    runtimes, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades, users,
-    why, workspaces,
+    notifications, offers, packages, protection, recovery, registries, repositories, routes, rules,
+    runs, runtimes, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades,
+    users, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -285,6 +285,13 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("delete", account::END_SESSION.path, Known),
     ("delete", account::END_OTHER_SESSIONS.path, Known),
     ("put", account::SET_SECOND_FACTOR.path, Known),
+    ("get", protection::VIEW.path, User(Viewer)),
+    ("put", protection::BEGIN.path, User(Operator)),
+    ("delete", protection::END.path, User(Operator)),
+    ("put", protection::SET_APPROVERS.path, PACEMAKER),
+    ("get", protection::REQUESTS.path, Known),
+    ("post", protection::APPROVE.path, Everyone),
+    ("delete", protection::REJECT.path, Known),
     ("get", changes::LIST.path, Anywhere(Viewer)),
     ("get", nodes::LIST.path, User(Viewer)),
     ("get", nodes::VIEW.path, User(Viewer)),
@@ -477,7 +484,8 @@ fn client_builder(cluster: &SecureCluster) -> reqwest::ClientBuilder {
 }
 
 /// The parameters of paths that are numbers.
-const NUMBERED: [&str; 11] = [
+const NUMBERED: [&str; 12] = [
+    "{approval}",
     "{application}",
     "{version}",
     "{job}",

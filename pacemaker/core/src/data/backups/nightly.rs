@@ -111,6 +111,12 @@ impl State {
         }
     }
 
+    /// The same by the application's ID.
+    #[must_use]
+    pub fn schedule(&self, id: ApplicationId, service: &ServiceName) -> Option<BackupPlan> {
+        self.schedule_of(self.applications.get(&id)?, service)
+    }
+
     /// The services whose nightly backup is due. `utc_offset` is that of the leader's time zone, in seconds. A backup
     /// that was missed is made as soon as possible.
     #[must_use]
@@ -160,7 +166,10 @@ impl State {
     #[must_use]
     pub fn surplus_backups(&self, mut bytes: u64) -> Vec<DeleteBackup> {
         let mut older = Vec::new();
-        for (application, service, backups) in self.all_backups() {
+        for (application, service, backups) in self
+            .all_backups()
+            .filter(|(.., backups)| !backups.is_protected)
+        {
             let others = backups.nightly().rev().skip(1);
             let others = others.filter(|backup| backups.last_good() != Some(backup.number));
             older.extend(others.map(|backup| (backup, application.id, service)));

@@ -6,13 +6,16 @@ use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::{ATTACHED, BUCKET, PARAMETERS, PROGRAM, server};
 use common::protocol::{Feature, ProtocolVersion};
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT};
+use crate::limits::{
+    BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT, PROTECTED_PERIOD,
+    RECENT_BACKUP,
+};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupLocation, Backups};
+use crate::records::backups::{Backup, BackupLocation, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::services::check_service;
 use crate::state::State;
@@ -71,7 +74,9 @@ impl Transition<'_> {
         service: &ServiceName,
     ) -> Option<&mut Backups> {
         let application = self.application(id)?;
-        Some(application.backups.entry(service.clone()).or_default())
+        let backups = application.backups.entry(service.clone()).or_default();
+        backups.is_protected = application.protection.is_some();
+        Some(backups)
     }
 }
 
@@ -94,8 +99,25 @@ impl Backups {
             .filter(|one| one.occasion == Some(BackupReason::Deletion));
         let first_final = finals.next().map(|backup| backup.number);
         let mut occasions = Vec::new();
+        let newest = self
+            .kept
+            .iter()
+            .map(|backup| backup.at)
+            .max()
+            .unwrap_or_default();
+        let is_protected = self.is_protected;
         self.kept.reverse();
         self.kept.retain(|backup| {
+            // Young backups are not counted either, so that a flood of them displaces older ones only a week later.
+            if is_protected && newest.since(backup.at) <= Span(PROTECTED_PERIOD.0 + RECENT_BACKUP.0)
+            {
+                return true;
+            }
+            if backup.by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection)
+            {
+                return newest.since(backup.at) <= PROTECTED_PERIOD
+                    || last_good == Some(backup.number);
+            }
             if let Some(occasion) = backup
                 .occasion
                 .filter(|_| first_final != Some(backup.number))
@@ -132,14 +154,16 @@ impl Backups {
     }
 
     /// Backups that were made as such, oldest first.
-    pub(super) fn real_backups(&self) -> impl DoubleEndedIterator<Item = &Backup> {
+    pub(crate) fn real_backups(&self) -> impl DoubleEndedIterator<Item = &Backup> {
         self.kept.iter().filter(|backup| backup.expires.is_none())
     }
 
-    /// The last backup that counts for a schedule. Those for the cluster do not, because fewer of them are kept.
+    /// The last backup that counts for a schedule. Those for the cluster or for points do not, because they are dropped sooner.
     pub(super) fn last_regular(&self) -> Option<&Backup> {
-        self.real_backups()
-            .rfind(|backup| backup.set.is_none_or(|set| !set.is_for_cluster))
+        self.real_backups().rfind(|backup| {
+            backup.set.is_none_or(|set| !set.is_for_cluster)
+                && backup.by.as_deref() != Some(POINT_AUTHOR)
+        })
     }
 
     /// Backups, newest first, and then what is only kept for a week. A restore without a number takes the first.

@@ -1,0 +1,156 @@
+//! Protected applications: their points to return to, and the requests that wait for an approver.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::comparison::Difference;
+use super::sessions::LogInRequest;
+use super::{Access, Endpoint, Json, NoQuery};
+use crate::id::{ApplicationId, ServiceName, VersionNumber};
+use crate::node::Role;
+use crate::rights::UserRole;
+use crate::time::Timestamp;
+use crate::user::UserName;
+
+/// Response header: the point to return to that was made for the request, or what it is waiting for, in words.
+pub const RETURN_POINT: &str = "pm-return-point";
+
+/// Show the protection of an application.
+pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ProtectionView>> = Endpoint::get(
+    "/v1/applications/{application}/protection",
+    "show the protection",
+    "Show whether an application is protected, and its points to return to",
+)
+.fresh();
+
+/// Protect an application.
+pub const BEGIN: Endpoint<ApplicationId, NoQuery, Json<Approvers>, ()> = Endpoint::put(
+    "/v1/applications/{application}/protection",
+    "protect the application",
+    "Protect an application, so that whatever a token does to it can be undone for a week",
+)
+.role(UserRole::Operator)
+.answers(204);
+
+/// End the protection of an application.
+pub const END: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
+    "/v1/applications/{application}/protection",
+    "end the protection",
+    "End the protection of an application",
+)
+.role(UserRole::Operator)
+.answers(204);
+
+/// Replace the approvers.
+pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> = Endpoint::put(
+    "/v1/approvers",
+    "change the approvers",
+    "Replace the approvers of all protected applications",
+)
+.access(Access::Roles(&[Role::Pacemaker]))
+.answers(204);
+
+/// List the requests that wait.
+pub const REQUESTS: Endpoint<(), NoQuery, (), Json<Vec<ApprovalView>>> = Endpoint::get(
+    "/v1/approvals",
+    "list the requests that wait for an approver",
+    "List the requests that wait for an approver, or have been approved and not repeated yet",
+)
+.access(Access::Known)
+.fresh();
+
+/// Approve a request. It takes the credentials of a login, because no token is enough.
+pub const APPROVE: Endpoint<u64, NoQuery, Json<LogInRequest>, ()> = Endpoint::post(
+    "/v1/approvals/{approval}",
+    "approve the request",
+    "Approve a request by logging in as an approver",
+)
+.access(Access::Public)
+.answers(204);
+
+/// Reject or withdraw a request.
+pub const REJECT: Endpoint<u64, NoQuery, (), ()> = Endpoint::delete(
+    "/v1/approvals/{approval}",
+    "reject the request",
+    "Reject or withdraw a request that waits for an approver",
+)
+.access(Access::Known)
+.answers(204);
+
+/// The users who may approve requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Approvers {
+    /// Their names. They may be omitted if another application is already protected.
+    #[serde(default)]
+    pub approvers: BTreeSet<UserName>,
+}
+
+/// The protection of an application.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProtectionView {
+    /// When it began; omitted if the application is not protected.
+    pub since: Option<Timestamp>,
+    /// The users who may approve requests.
+    pub approvers: BTreeSet<UserName>,
+    /// The points of the last week, oldest first.
+    pub points: Vec<ReturnPoint>,
+    /// The requests about the application that wait.
+    pub requests: Vec<ApprovalView>,
+}
+
+/// A state of an application that can be restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReturnPoint {
+    /// The number that users see.
+    pub number: u64,
+    /// When it was made.
+    pub at: Timestamp,
+    /// The release that was current.
+    pub release: Option<VersionNumber>,
+    /// The backup of each service, or `null` if its archive has the time `at`.
+    pub services: BTreeMap<ServiceName, Option<u64>>,
+    /// The first operations that came after it, each with its author.
+    pub before: Vec<String>,
+}
+
+impl fmt::Display for ReturnPoint {
+    /// Lists what it consists of.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let release = self.release.map(|number| format!("release {number}"));
+        let services = self.services.iter().map(|(name, backup)| match backup {
+            Some(number) => format!("backup {number} of `{name}`"),
+            None => format!("the archive of `{name}`"),
+        });
+        let parts: Vec<String> = release.into_iter().chain(services).collect();
+        f.write_str(&parts.join(", "))
+    }
+}
+
+/// A request that needs an approver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ApprovalView {
+    /// Its number.
+    pub number: u64,
+    /// The page on which it is approved.
+    pub url: String,
+    /// The name of the token or user that sent it.
+    pub by: String,
+    /// What it would do, phrased to follow "to".
+    pub action: String,
+    /// Why it waits.
+    pub reason: String,
+    /// The values of the request that are not secret, each as `NAME: VALUE`.
+    pub details: Vec<String>,
+    /// Its effects, if it has a comparison.
+    pub comparison: Vec<Difference>,
+    /// When it was first sent.
+    pub created: Timestamp,
+    /// When the request or its approval expires.
+    pub expires: Timestamp,
+    /// Who has approved it.
+    pub approved_by: Option<UserName>,
+}

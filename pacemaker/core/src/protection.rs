@@ -1,0 +1,220 @@
+//! Protected applications: whatever a token does to one can be undone for a week.
+//!
+//! ```text
+//! a request that may write to data ──► MarkPoint, after backups if needed ──► the request
+//! one that would end the guarantee ──► AskApproval ──► Approve ──► the same request ──► UseApproval
+//! ```
+//! The API decides which requests are of which kind (`pacemaker/src/http/protection`). This file begins and ends a
+//! protection; read `points` and `approvals` next.
+
+pub(crate) mod approvals;
+pub(crate) mod points;
+
+use std::collections::BTreeSet;
+
+use common::api::protection::ProtectionView;
+use common::id::{ApplicationId, NodeId};
+use common::protocol::Feature;
+use common::time::Timestamp;
+use common::user::UserName;
+use serde::{Deserialize, Serialize};
+
+pub use self::points::PointReadiness;
+use crate::limits::PROTECTED_PERIOD;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::records::protection::Protection;
+use crate::records::users::Scope;
+use crate::state::State;
+use crate::transition::Transition;
+
+/// Begins or ends the protection of an application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protect {
+    /// The application.
+    pub application: ApplicationId,
+    /// The approvers, which only the first protected application may change. None ends the protection.
+    pub approvers: Option<BTreeSet<UserName>>,
+}
+
+/// Replaces the approvers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetApprovers {
+    /// The new ones.
+    pub approvers: BTreeSet<UserName>,
+}
+
+impl LogCommand for Protect {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Protection)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = match self.approvers {
+            Some(_) => "protected it",
+            None => "ended its protection",
+        };
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (since, state) = (change.now(), &mut *change.state);
+        let application = state.find_application(self.application)?;
+        application.check_not_managed()?;
+        match &self.approvers {
+            Some(_) if application.followed.is_some() => {
+                let reason =
+                    "a preview cannot be protected, because it is deleted with its pull request";
+                return Err(RejectionCode::Invalid.with(reason));
+            }
+            Some(approvers) if !state.has_protection() => state.set_approvers(approvers)?,
+            Some(approvers) if !approvers.is_empty() && *approvers != state.approvals.approvers => {
+                return Err(RejectionCode::Invalid.with(
+                    "all protected applications have the same approvers: leave them out, or change them with `pm protect --approver NAME`",
+                ));
+            }
+            Some(_) | None => {}
+        }
+        if let Some(application) = change.application(self.application) {
+            let points = Vec::new();
+            let known = application.protection.take();
+            let protection = known.unwrap_or_else(|| Box::new(Protection { since, points }));
+            application.protection = self.approvers.is_some().then_some(protection);
+            for backups in application.backups.values_mut() {
+                backups.is_protected = self.approvers.is_some();
+            }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for SetApprovers {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Protection)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let names: Vec<&str> = self.approvers.iter().map(UserName::as_str).collect();
+        Some(AuditMessage::access(format!(
+            "made {} the approvers",
+            names.join(", ")
+        )))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        if !change.state.has_protection() {
+            let reason = "no application is protected: name the one to protect";
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        change.state.set_approvers(&self.approvers)?;
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// Also revokes what a token may have prepared: invitations of the approvers, join tokens, and earlier approvals.
+    fn set_approvers(&mut self, approvers: &BTreeSet<UserName>) -> Result<(), Rejection> {
+        if approvers.is_empty() {
+            let reason =
+                "protection needs a user who approves risky requests: add `--approver NAME`";
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        let users = &mut self.people.persons;
+        let has_signed_in = |name: &&UserName| {
+            users
+                .get(name)
+                .is_some_and(|user| user.last_login.is_some())
+        };
+        if let Some(name) = approvers.iter().find(|name| !has_signed_in(name)) {
+            return Err(RejectionCode::PersonNotFound.with(format!(
+                "`{name}` is not a user who has signed in: run `pm user invite {name}`, and let them open the link"
+            )));
+        }
+        for (_, user) in users
+            .iter_mut()
+            .filter(|(name, _)| approvers.contains(name))
+        {
+            user.invitation = None;
+        }
+        if let Some(cluster) = &mut self.cluster {
+            cluster
+                .join_tokens
+                .retain(|_, grant| grant.used_by.is_some());
+        }
+        self.approvals.approvers.clone_from(approvers);
+        self.approvals.requests.clear();
+        Ok(())
+    }
+
+    /// The protected applications.
+    pub fn protected(&self) -> impl Iterator<Item = &Application> {
+        let all = self.applications.values();
+        all.filter(|application| application.protection.is_some())
+    }
+
+    /// True if any application is protected.
+    #[must_use]
+    pub fn has_protection(&self) -> bool {
+        self.protected().next().is_some()
+    }
+
+    /// True for a user who may approve requests.
+    #[must_use]
+    pub fn is_approver(&self, name: &UserName) -> bool {
+        self.approvals.approvers.contains(name) && self.has_protection()
+    }
+
+    /// The protected application that this one is, or whose managed server it is.
+    #[must_use]
+    pub fn protected_owner(&self, id: ApplicationId) -> Option<ApplicationId> {
+        let served = self.applications.get(&id)?.serves.as_ref();
+        let owner = self
+            .applications
+            .get(&served.map_or(id, |service| service.application))?;
+        owner.protection.is_some().then_some(owner.id)
+    }
+
+    /// The protected applications whose data the processes of this one can write to.
+    #[must_use]
+    pub fn protected_within_reach(&self, id: ApplicationId) -> BTreeSet<ApplicationId> {
+        let borrower = self.applications.get(&id).into_iter();
+        let lenders = borrower.flat_map(|borrower| borrower.borrowed.values());
+        let all = lenders.map(|service| service.application).chain([id]);
+        all.filter_map(|id| self.protected_owner(id)).collect()
+    }
+
+    /// True if a node has the live data of a protected application.
+    #[must_use]
+    pub fn has_protected_data(&self, node: NodeId) -> bool {
+        let mut all = self.applications.values();
+        all.any(|application| {
+            application.data_node == Some(node) && self.protected_owner(application.id).is_some()
+        })
+    }
+
+    /// The protection of an application, as the API shows it.
+    ///
+    /// # Errors
+    /// If there is no such application.
+    pub fn protection_view(
+        &self,
+        id: ApplicationId,
+        now: Timestamp,
+    ) -> Result<ProtectionView, Rejection> {
+        let Some(protection) = &self.find_application(id)?.protection else {
+            return Ok(ProtectionView::default());
+        };
+        let mut points = protection.points.clone();
+        points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
+        let requests = self
+            .open_requests(now)
+            .filter(|request| request.scope == Scope::Application(id));
+        Ok(ProtectionView {
+            since: Some(protection.since),
+            approvers: self.approvals.approvers.clone(),
+            points,
+            requests: requests.map(|request| request.view.clone()).collect(),
+        })
+    }
+}

@@ -1,0 +1,186 @@
+//! Requests that wait for an approver.
+//!
+//! The cluster does not carry out an approved request. Its sender repeats it, so the state needs none of its secrets,
+//! and a request whose response is a download or a stream works like any other.
+
+use common::digest::Digest;
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::APPROVAL_REQUESTS_MAX;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
+use crate::records::protection::ApprovalRequest;
+use crate::state::State;
+use crate::transition::Transition;
+use crate::users::sessions::{LogIn, Proof};
+
+/// How long a request waits: long enough for a night.
+const REQUEST_TTL: Span = Span::seconds(24 * 3_600);
+/// How long an approval can be used.
+const APPROVAL_TTL: Span = Span::seconds(3_600);
+
+/// Stores a request, unless it is already waiting. Its number, which is appended to its URL, and its times are set here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskApproval {
+    /// The request.
+    pub request: Box<ApprovalRequest>,
+}
+
+/// Approves or rejects a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DecideApproval {
+    /// The number of the request.
+    pub number: u64,
+    /// The login with which an approver confirms it. None rejects it.
+    pub login: Option<Box<LogIn>>,
+}
+
+/// Uses up the approval of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UseApproval {
+    /// The digest of the request.
+    pub fingerprint: Digest,
+    /// Its idempotency key, under which it may be sent again if the response is lost.
+    pub key: String,
+}
+
+impl LogCommand for AskApproval {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Protection)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = format!("asked for an approval to {}", self.request.view.action);
+        Some(AuditMessage::new(self.request.scope, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (now, number) = (change.now(), change.index().0);
+        if change
+            .state
+            .open_request(&self.request.fingerprint, now)
+            .is_some()
+        {
+            return Ok(Outcome::Done);
+        }
+        let mut request = ApprovalRequest::clone(&self.request);
+        let view = &mut request.view;
+        view.url.push_str(&number.to_string());
+        (view.number, view.created, view.expires) = (number, now, now.after(REQUEST_TTL));
+        let requests = &mut change.state.approvals.requests;
+        requests.retain(|request| now < request.view.expires);
+        requests.push(request);
+        requests.drain(..requests.len().saturating_sub(APPROVAL_REQUESTS_MAX));
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for DecideApproval {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Protection)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        let mut requests = state.approvals.requests.iter();
+        let ApprovalRequest { scope, view, .. } =
+            requests.find(|request| request.view.number == self.number)?;
+        let verb = if self.login.is_some() {
+            "approved"
+        } else {
+            "rejected"
+        };
+        let text = format!("{verb} the request of `{}` to {}", view.by, view.action);
+        Some(AuditMessage::new(*scope, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (now, is_meant) = (change.now(), |request: &ApprovalRequest| {
+            request.view.number == self.number
+        });
+        let Some(login) = &self.login else {
+            change
+                .state
+                .approvals
+                .requests
+                .retain(|request| !is_meant(request));
+            return Ok(Outcome::Done);
+        };
+        let (name, _) = login.authenticate(change.state, now)?;
+        if !change.state.is_approver(&name) || matches!(login.proof, Proof::Invitation(_)) {
+            return Err(RejectionCode::Invalid.with(format!("`{name}` is not an approver")));
+        }
+        if !change.state.open_requests(now).any(is_meant) {
+            return Err(stale(
+                "this request has expired, or was rejected or carried out",
+            ));
+        }
+        // This uses up the code of the second factor, or the statement of the provider.
+        login.apply(change)?;
+        let mut requests = change.state.approvals.requests.iter_mut();
+        if let Some(request) = requests.find(|request| is_meant(request)) {
+            (request.view.approved_by, request.view.expires) =
+                (Some(name), now.after(APPROVAL_TTL));
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for UseApproval {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Protection)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let now = change.now();
+        let mut requests = change.state.approvals.requests.iter_mut();
+        let request = requests.find(|request| request.allows(self, now));
+        request
+            .ok_or_else(|| stale("the request is not approved"))?
+            .used_by = Some(self.key.clone());
+        Ok(Outcome::Done)
+    }
+}
+
+impl ApprovalRequest {
+    fn allows(&self, repetition: &UseApproval, now: Timestamp) -> bool {
+        self.fingerprint == repetition.fingerprint
+            && self.view.approved_by.is_some()
+            && now < self.view.expires
+            && self
+                .used_by
+                .as_ref()
+                .is_none_or(|key| *key == repetition.key)
+    }
+}
+
+impl State {
+    /// The requests that wait for an approver, or for their repetition.
+    pub fn open_requests(&self, now: Timestamp) -> impl Iterator<Item = &ApprovalRequest> {
+        let all = self.approvals.requests.iter();
+        all.filter(move |request| {
+            request.used_by.is_none() && now < request.view.expires && self.has_scope(request.scope)
+        })
+    }
+
+    /// The open request with this digest.
+    #[must_use]
+    pub fn open_request(&self, fingerprint: &Digest, now: Timestamp) -> Option<&ApprovalRequest> {
+        self.open_requests(now)
+            .find(|request| request.fingerprint == *fingerprint)
+    }
+
+    /// True if this repetition of a request may be carried out.
+    #[must_use]
+    pub fn is_approved(&self, repetition: &UseApproval, now: Timestamp) -> bool {
+        self.approvals
+            .requests
+            .iter()
+            .any(|request| request.allows(repetition, now))
+    }
+}

@@ -1,0 +1,135 @@
+//! Protected applications: their endpoints, and the guard in front of all others.
+//!
+//! `policy` says how protection applies to each endpoint, and `guard` enforces that.
+
+pub(super) mod guard;
+pub(super) mod policy;
+mod request;
+
+use std::sync::Arc;
+
+use common::api::NoQuery;
+use common::api::protection::{
+    APPROVE, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, SET_APPROVERS,
+    VIEW,
+};
+use common::api::sessions::LogInRequest;
+use common::id::ApplicationId;
+use common::rights::UserRole;
+use pacemaker_core::command::{Command, DecideApproval, Protect, SetApprovers};
+use pacemaker_core::records::users::Scope;
+
+use crate::auth::random::random_key;
+use crate::http::authentication::Caller;
+use crate::http::endpoint::{Call, Route, typed};
+use crate::http::error::{ApiResult, Failure};
+use crate::http::{Api, sessions};
+
+pub(crate) fn endpoints() -> Vec<Route> {
+    vec![
+        typed(&VIEW, view),
+        typed(&BEGIN, begin),
+        typed(&END, end),
+        typed(&SET_APPROVERS, set_approvers),
+        typed(&REQUESTS, async |api, call: Call| {
+            Ok(visible_requests(&api, &call.caller))
+        }),
+        typed(&APPROVE, approve),
+        typed(&REJECT, reject),
+    ]
+}
+
+async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ProtectionView> {
+    let now = api.replica.now();
+    Ok(api.read(|state| state.protection_view(call.path, now))?)
+}
+
+async fn begin(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Approvers>) -> ApiResult<()> {
+    // The first protection gives its approvers a say in the whole cluster.
+    api.read(|state| match call.caller.user() {
+        Some(user)
+            if !state.has_protection()
+                && !call.caller.has_role(state, UserRole::Admin, Scope::Cluster) =>
+        {
+            Err(user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
+        }
+        Some(_) | None => Ok(()),
+    })?;
+    let command = Command::Protect(Protect {
+        application: call.path,
+        approvers: Some(call.body.approvers),
+    });
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn end(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
+    let command = Command::Protect(Protect {
+        application: call.path,
+        approvers: None,
+    });
+    api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn set_approvers(api: Arc<Api>, call: Call<(), NoQuery, Approvers>) -> ApiResult<()> {
+    let Approvers { approvers } = call.body;
+    let command = Command::SetApprovers(SetApprovers { approvers });
+    api.propose(authored(command, &call.caller)).await.map(drop)
+}
+
+/// Approvers see all requests, and others those about what they may see.
+fn visible_requests(api: &Api, caller: &Caller) -> Vec<ApprovalView> {
+    let now = api.replica.now();
+    let user = caller.user().filter(|user| user.holder.is_login);
+    api.read(|state| {
+        let is_approver = user
+            .and_then(|user| user.holder.user.as_ref())
+            .is_some_and(|name| state.is_approver(name));
+        let all = state.open_requests(now);
+        let visible = all.filter(|request| {
+            is_approver || caller.has_role(state, UserRole::Developer, request.scope)
+        });
+        visible.map(|request| request.view.clone()).collect()
+    })
+}
+
+async fn approve(api: Arc<Api>, call: Call<u64, NoQuery, LogInRequest>) -> ApiResult<()> {
+    let Some(login) = sessions::verify(&api, call.body, call.sender.0).await? else {
+        return Err(Failure::bad_request(
+            "body_invalid",
+            "`hash` must be that of a new secret.",
+        ));
+    };
+    let command = sessions::by_user(login, |login| {
+        Command::DecideApproval(DecideApproval {
+            number: call.path,
+            login: Some(Box::new(login)),
+        })
+    });
+    api.propose(command).await.map(drop)
+}
+
+async fn reject(api: Arc<Api>, call: Call<u64>) -> ApiResult<()> {
+    let number = call.path;
+    if visible_requests(&api, &call.caller)
+        .iter()
+        .all(|request| request.number != number)
+    {
+        return Err(Failure::not_found(
+            "approval_not_found",
+            "No such request is waiting.",
+        ));
+    }
+    let command = Command::DecideApproval(DecideApproval {
+        number,
+        login: None,
+    });
+    api.propose(authored(command, &call.caller)).await.map(drop)
+}
+
+/// The command with its author for the audit log.
+fn authored(command: Command, caller: &Caller) -> Command {
+    match random_key() {
+        Some(key) => command.with_key(key).with_author(caller.author()),
+        None => command,
+    }
+}

@@ -1,0 +1,185 @@
+//! How protection applies to each endpoint. One that is not listed here waits for an approver, and fails a test.
+
+use common::api::{self, Access, Endpoint};
+use common::rights::UserRole;
+
+use crate::http::endpoint::EndpointDeclaration;
+
+/// What must happen before a request to an endpoint is carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Policy {
+    /// Nothing: it cannot harm the data of an application, or it only starts `pm`, whose own requests are guarded.
+    Free,
+    /// It may write to data, so it needs a point to return to.
+    Writes,
+    /// It needs an approval if its comparison has a warning.
+    Compared,
+    /// Both of these.
+    Releases,
+    /// It needs an approval if it is about this.
+    Waits(Subject),
+}
+
+/// What a request must be about to need an approval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// A protected application, or its managed server.
+    Application,
+    /// Fewer or rarer backups of one.
+    Schedule,
+    /// A workspace with one.
+    Workspace,
+    /// A node with its data.
+    Node,
+    /// The account of an approver.
+    Approver,
+    /// The cluster, whose every request of this kind could end a protection.
+    Cluster,
+}
+
+/// Lists the methods and paths of endpoints, by their modules.
+macro_rules! endpoints {
+    ($($module:ident [$($name:ident)+])+) => { &[$($(key(&api::$module::$name),)+)+] };
+}
+
+const fn key<P, Q, B, A>(endpoint: &Endpoint<P, Q, B, A>) -> (&'static str, &'static str) {
+    (endpoint.method.as_str(), endpoint.path)
+}
+
+#[rustfmt::skip]
+const POLICIES: &[(Policy, &[(&str, &str)])] = &[
+    (Policy::Free, endpoints! {
+        account [END_SESSION END_OTHER_SESSIONS SET_SECOND_FACTOR]
+        backups [TEMPORARY UPLOAD BACK_UP_SET]
+        buckets [BUCKET UNKNOWN]
+        certificates [ADD REMOVE SET_AUTHORITY]
+        cluster_backups [LIST ACCEPT_RISK]
+        crons [SUSPEND RESUME]
+        dns [SET REMOVE]
+        domains [CHECK]
+        git [RECEIVE]
+        imports [ABANDON]
+        jobs [ABORT SET_FINDINGS]
+        moves [START]
+        nodes [DRAIN UNDRAIN]
+        notifications [ADD REMOVE TEST SET_MAIL_SERVER HEARTBEAT SET_HEARTBEAT]
+        offers [CHECK]
+        packages [LOOK_UP UPLOAD ASSEMBLE]
+        protection [BEGIN REJECT]
+        recovery [RECOVER]
+        registries [ADD REMOVE]
+        repositories [CONNECT FETCH DISCONNECT]
+        routes [TABLE]
+        rules [CREATE_TICKET]
+        runs [SESSION]
+        services [BACK_UP MOVE]
+        sessions [LOG_OUT OPEN_CONSOLE]
+        settings [REVEAL]
+        ssh_keys [ADD REMOVE]
+        standby [SET]
+        tokens [CREATE REVOKE]
+        users [LIST GROUPS]
+        workspaces [CREATE LIMIT CHANGE]
+    }),
+    (Policy::Writes, endpoints! {
+        backups [RESTORE_SET]
+        crons [START]
+        imports [BEGIN FINISH]
+        runs [RUN START]
+        services [RESTORE IMPORT]
+        upgrades [UPGRADE]
+    }),
+    (Policy::Compared, endpoints! {
+        applications [SCALE]
+        crons [REMOVE]
+        definitions [STOP SET_PREVIEWS]
+        domains [ADD REMOVE]
+        log_drains [ADD REMOVE]
+        rules [CHANGE]
+    }),
+    (Policy::Releases, endpoints! {
+        applications [DEPLOY ROLLBACK RESTART COPY REBUILD ACT_ON_VERSION]
+        crons [ADD]
+        definitions [SET ROLL_BACK_CODE START PUBLISH UNDELETE]
+        documents [APPLY]
+        keep [CHANGE]
+        rules [SET_WEIGHT]
+        services [ROTATE ADD ATTACH DETACH]
+        settings [CHANGE]
+    }),
+    (Policy::Waits(Subject::Application), endpoints! {
+        applications [DELETE DELETE_WITHOUT_BACKUP]
+        protection [END]
+        services [DELETE_BACKUP REMOVE REMOVE_WITHOUT_BACKUP]
+        standby [TAKE_OVER]
+        upgrades [DELETE_OLD_DATA]
+    }),
+    (Policy::Waits(Subject::Schedule), endpoints! { services [PLAN] }),
+    (Policy::Waits(Subject::Workspace), endpoints! { workspaces [DELETE] }),
+    (Policy::Waits(Subject::Node), endpoints! { nodes [DELETE] }),
+    (Policy::Waits(Subject::Approver), endpoints! { users [INVITE REMOVE SET_ROLE] }),
+    (Policy::Waits(Subject::Cluster), endpoints! {
+        buckets [SET_BUCKET ADOPT]
+        cluster [REMOVE_MEMBER SET_HOSTNAME FORGET_HOSTNAME CREATE_JOIN_TOKEN]
+        cluster_backups [DOWNLOAD CREATE END_SCHEDULE]
+        isolation [CHANGE]
+        network [CHANGE SET_ADDRESSES]
+        nodes [READMIT]
+        offers [PUT REMOVE]
+        runtimes [INSTALL]
+        users [SET_PROVIDER]
+    }),
+];
+
+impl Policy {
+    /// The policy of an endpoint.
+    pub(crate) fn of(endpoint: &EndpointDeclaration) -> Self {
+        Self::declared(endpoint).unwrap_or(Self::Waits(Subject::Cluster))
+    }
+
+    fn declared(endpoint: &EndpointDeclaration) -> Option<Self> {
+        let mut all = POLICIES.iter();
+        let listed =
+            all.find(|(_, endpoints)| endpoints.contains(&(endpoint.method, endpoint.path)));
+        listed
+            .map(|(policy, _)| *policy)
+            .or_else(|| match endpoint.access {
+                // No token is used there.
+                Access::Public | Access::Peer | Access::Renewal => Some(Self::Free),
+                // An administrator who acts as a node has its power.
+                Access::Node | Access::Roles(_) => Some(Self::Waits(Subject::Cluster)),
+                // What only administrators may read can be a key.
+                Access::User(UserRole::Admin) => None,
+                _ => (endpoint.method == "GET").then_some(Self::Free),
+            })
+    }
+
+    /// Its name in the OpenAPI document.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Free => "none",
+            Self::Writes => "point",
+            Self::Compared => "approval_of_warnings",
+            Self::Releases => "point_and_approval_of_warnings",
+            Self::Waits(_) => "approval",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_endpoint_says_how_protection_applies() {
+        for route in crate::http::table::endpoints() {
+            let (method, path) = (route.declared.method, route.declared.path);
+
+            let policy = Policy::declared(&route.declared);
+
+            assert!(policy.is_some(), "list {method} {path} in `POLICIES`");
+            let is_compared = matches!(policy, Some(Policy::Compared | Policy::Releases));
+            assert_eq!(is_compared, route.declared.is_compared, "{method} {path}");
+        }
+    }
+}

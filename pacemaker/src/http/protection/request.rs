@@ -1,0 +1,228 @@
+//! A request as the guard reads it: what it names, what approvers see of it, and how its repetition is recognized.
+
+use std::collections::BTreeMap;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Request};
+use common::api::comparison::{Difference, comparison_id};
+use common::api::runs::RUN;
+use common::api::services::PlanRequest;
+use common::api::users::{self, InviteUser, SetRole};
+use common::digest::Digest;
+use common::frames::{FrameKind, frame};
+use common::id::{ApplicationId, TokenId, WorkspaceStub};
+use common::user::UserName;
+use futures_util::{StreamExt as _, stream};
+use http::request::Parts;
+use pacemaker_core::State;
+use pacemaker_core::records::users::Scope;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::policy::Subject;
+use crate::http::error::{ApiResult, Failure};
+use crate::http::extract::Raw;
+use crate::http::runs::first_frame;
+
+/// The members of a body that differ each time the same command is run, and do not change what it does.
+const VOLATILE: [&str; 3] = ["hash", "confirms", "terminal"];
+/// The members whose values approvers see. Others may be secret.
+const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup empty \
+    plugin runtime version addresses";
+/// The longest value that is shown, and the most.
+const DETAIL_MAX_CHARACTERS: usize = 200;
+const DETAILS_MAX: usize = 20;
+
+/// A request whose body has been read as far as it says what to do.
+pub(super) struct GuardedRequest {
+    pub(super) parts: Parts,
+    /// The pattern of its path.
+    route: &'static str,
+    parameters: BTreeMap<String, String>,
+    /// The JSON body, or the first frame of a stream.
+    content: Bytes,
+}
+
+impl GuardedRequest {
+    /// Reads a request, and returns its body as the handler expects it.
+    pub(super) async fn read(
+        request: Request,
+        route: &'static str,
+        has_json: bool,
+    ) -> ApiResult<(Self, Body)> {
+        let (mut parts, body) = request.into_parts();
+        let parameters = RawPathParams::from_request_parts(&mut parts, &()).await;
+        let parameters = parameters.map_err(|_| Failure::no_such_path())?;
+        let parameters = parameters
+            .iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let (content, body) = if route == RUN.path {
+            let mut chunks = body.into_data_stream();
+            let (first, rest) = first_frame::<Value>(&mut chunks).await?;
+            let first = Bytes::from(first.to_string());
+            let read = stream::iter(
+                [frame(FrameKind::Begin, &first), rest].map(|bytes| Ok(Bytes::from(bytes))),
+            );
+            (first, Body::from_stream(read.chain(chunks)))
+        } else if has_json {
+            let Raw(bytes) =
+                Raw::from_request(Request::from_parts(parts.clone(), body), &()).await?;
+            (bytes.clone(), bytes.into())
+        } else {
+            (Bytes::new(), body)
+        };
+        let parameters = parameters.collect();
+        Ok((
+            Self {
+                parts,
+                route,
+                parameters,
+                content,
+            },
+            body,
+        ))
+    }
+
+    /// A copy for a dry run.
+    pub(super) fn copy(&self) -> Request {
+        Request::from_parts(self.parts.clone(), self.content.clone().into())
+    }
+
+    /// The body, read as the handler reads it. If that fails here, it fails there too.
+    fn body<T: DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_slice(&self.content).ok()
+    }
+
+    fn parameter<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        let text = self.parameters.get(name)?;
+        let number = text
+            .parse::<u64>()
+            .ok()
+            .and_then(|number| serde_json::from_value(json!(number)).ok());
+        number.or_else(|| serde_json::from_value(json!(text)).ok())
+    }
+
+    /// The application in its path.
+    pub(super) fn application(&self) -> Option<ApplicationId> {
+        self.parameter("application")
+    }
+
+    /// If the request is about this subject, returns its scope and the reason why it waits.
+    pub(super) fn concerns(&self, subject: Subject, state: &State) -> Option<(Scope, String)> {
+        let is_protected = |id| {
+            (
+                Scope::Application(id),
+                format!("`{}` is protected", state.typed(id)),
+            )
+        };
+        let of_cluster = |reason: &str| (Scope::Cluster, reason.to_owned());
+        match subject {
+            Subject::Application => state.protected_owner(self.application()?).map(is_protected),
+            Subject::Schedule => {
+                let id = state.protected_owner(self.application()?)?;
+                let (wanted, now) = (
+                    self.body::<PlanRequest>()?.plan,
+                    state.schedule(id, &self.parameter("service")?)?,
+                );
+                let is_reduced = wanted.is_none_or(|wanted| {
+                    wanted.hours > now.hours
+                        || wanted.hours.saturating_mul(wanted.keep)
+                            < now.hours.saturating_mul(now.keep)
+                });
+                is_reduced.then(|| is_protected(id))
+            }
+            Subject::Workspace => {
+                let scope =
+                    state.workspace_scope(&self.parameter::<WorkspaceStub>("workspace")?)?;
+                let inside = state
+                    .protected()
+                    .find(|application| Scope::Workspace(application.workspace) == scope)?;
+                Some(is_protected(inside.id))
+            }
+            Subject::Node => state
+                .has_protected_data(self.parameter("node")?)
+                .then(|| of_cluster("the node has data of a protected application")),
+            Subject::Approver => state
+                .is_approver(&self.user()?)
+                .then(|| of_cluster("this user is an approver")),
+            Subject::Cluster => Some(of_cluster(
+                "it could be used to get around the protection of applications",
+            )),
+        }
+    }
+
+    fn user(&self) -> Option<UserName> {
+        match self.route {
+            route if route == users::INVITE.path => Some(self.body::<InviteUser>()?.name),
+            route if route == users::SET_ROLE.path => self.body::<SetRole>()?.person,
+            _ => self.parameter("person"),
+        }
+    }
+
+    /// The digest of all that an approval covers. A comparison says all that a change does, whoever sends it.
+    pub(super) fn fingerprint(
+        &self,
+        token: Option<TokenId>,
+        comparison: Option<&[Difference]>,
+    ) -> Digest {
+        let mut body: Value = self.body().unwrap_or_default();
+        if let Some(members) = body.as_object_mut() {
+            members.retain(|name, _| !VOLATILE.contains(&name.as_str()));
+        }
+        let sender =
+            comparison.map_or_else(|| json!(token), |effects| json!(comparison_id(effects)));
+        let all = json!([
+            self.parts.method.as_str(),
+            self.parts.uri.to_string(),
+            body,
+            sender
+        ]);
+        Digest::of(all.to_string().as_bytes())
+    }
+
+    /// The parameters of the path, and the values of the body that are not secret.
+    pub(super) fn details(&self) -> Vec<String> {
+        let parameters = self
+            .parameters
+            .iter()
+            .filter(|(name, _)| *name != "application");
+        let mut details: Vec<String> = parameters
+            .map(|(name, value)| detail(name, value))
+            .collect();
+        let mut body: Value = self.body().unwrap_or_default();
+        // The arguments of a command may be secrets.
+        let program = body.pointer_mut("/command/0").map(Value::take);
+        details.extend(
+            program
+                .as_ref()
+                .and_then(Value::as_str)
+                .map(|program| detail("program", program)),
+        );
+        add_details("", &body, &mut details);
+        details.truncate(DETAILS_MAX);
+        details
+    }
+}
+
+fn add_details(name: &str, value: &Value, details: &mut Vec<String>) {
+    match value {
+        Value::Object(members) => members
+            .iter()
+            .for_each(|(name, value)| add_details(name, value, details)),
+        Value::Array(values) => values
+            .iter()
+            .for_each(|value| add_details(name, value, details)),
+        _ if value.is_null() || !SHOWN.split_whitespace().any(|shown| shown == name) => {}
+        Value::String(text) => details.push(detail(name, text)),
+        other => details.push(detail(name, &other.to_string())),
+    }
+}
+
+/// Leaves out the login of a URL.
+fn detail(name: &str, value: &str) -> String {
+    let after_login = value
+        .rsplit_once('@')
+        .filter(|(before, _)| before.contains("://"));
+    let value = after_login.map_or(value, |(_, host)| host);
+    format!("{name}: {value:.DETAIL_MAX_CHARACTERS$}")
+}
