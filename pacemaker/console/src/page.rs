@@ -18,7 +18,9 @@ use http::{StatusCode, Uri};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect};
+pub(crate) use self::form::{
+    FormResponse, confirmation, form, read_fields, read_form, redirect, referer_path,
+};
 pub(crate) use self::text::{advice, control_in, field_error, folded, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::rights::Rights;

@@ -5,6 +5,7 @@ mod administration;
 mod application;
 mod application_login;
 mod applications;
+mod approvals;
 mod changes;
 mod entry;
 mod jobs;
@@ -32,6 +33,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         new_application::routes(),
         administration::routes(),
         application::routes(),
+        approvals::routes(),
         jobs::routes(),
         machines::routes(),
         users::routes(),

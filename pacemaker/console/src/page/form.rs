@@ -211,7 +211,7 @@ fn invalid_form(reason: String) -> Refusal {
 }
 
 /// The path of the page that contained the form; `/` if the referrer is another site.
-fn referer_path(headers: &HeaderMap) -> String {
+pub(crate) fn referer_path(headers: &HeaderMap) -> String {
     let referer = headers
         .get(REFERER)
         .and_then(|referer| referer.to_str().ok());

@@ -18,6 +18,7 @@ mod more;
 mod overview;
 mod parts;
 mod previews;
+mod protection;
 mod repository;
 mod run;
 mod services;
@@ -64,6 +65,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         data::routes(),
         files::routes(),
         terminal::routes(),
+        protection::routes(),
         more::routes(),
     ]
     .into_iter()
@@ -87,13 +89,14 @@ pub(super) const TABS: [Tab; 6] = [
 
 /// The pages of the tab Settings.
 #[rustfmt::skip]
-pub(super) const SETTINGS: [Tab; 7] = [
+pub(super) const SETTINGS: [Tab; 8] = [
     ("/configuration", "Processes", Developer, "start/console.md#changing-an-application"),
     ("/domains", "Domains", Viewer, "applications/domains.md#domains"),
     ("/access", "Access", Developer, "applications/routing.md"),
     ("/crons", "Crons", Viewer, "applications/crons.md"),
     ("/repository", "Repository", Developer, "applications/repositories.md#from-a-forge"),
     ("/log-drains", "Log drains", Developer, "applications/logs.md"),
+    ("/protection", "Protection", Developer, "operations/protection.md"),
     ("/more", "Publish and delete", Developer, "start/console.md#pages"),
 ];
 

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Query;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use common::api::NoQuery;
+use common::api::protection::APPROVE;
 use common::api::sessions::{LOG_IN, LogInRequest};
 use common::api::users::PROVIDER;
 use common::digest::Digest;
@@ -18,8 +19,10 @@ use http::{HeaderMap, StatusCode};
 use node::openid::{Http, Login, ProviderError};
 use serde::{Deserialize, Serialize};
 
+use super::approvals;
 use super::entry::{ReturnQuery, insecure_page, random_error};
 use crate::api_calls::{PageResult, Refusal, Visitor};
+use crate::page::referer_path;
 use crate::{Console, session};
 
 /// The redirect URI, which an administrator registers with the provider.
@@ -39,6 +42,13 @@ struct PendingLogin {
     /// The token of the session that will start.
     token: Secret,
     next: String,
+    /// The request that this login approves.
+    approves: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct ApprovalQuery {
+    approves: Option<u64>,
 }
 
 /// The provider's answer.
@@ -54,18 +64,32 @@ struct CallbackQuery {
     error_description: Option<String>,
 }
 
-async fn begin(visitor: Visitor, headers: HeaderMap, Query(query): Query<ReturnQuery>) -> Response {
+async fn begin(
+    visitor: Visitor,
+    headers: HeaderMap,
+    Query(query): Query<ReturnQuery>,
+    Query(ApprovalQuery { approves }): Query<ApprovalQuery>,
+) -> Response {
     if let Some(page) = insecure_page(&headers) {
         return page.into_response();
     }
-    match start_login(&visitor, query.page()).await {
+    let next = approves.map_or_else(|| query.page().to_owned(), approvals::path);
+    // A provider may ask nothing, so only a link on the request's own page may approve it.
+    if approves.is_some() && referer_path(&headers) != next {
+        return Redirect::to(&next).into_response();
+    }
+    match start_login(&visitor, next, approves).await {
         Ok((url, pending)) => session::begin_sso(&headers, &pending, &url),
         Err(refusal) => refusal.into_response(),
     }
 }
 
 /// The provider's URL for this login, and the state to keep in the cookie.
-async fn start_login(visitor: &Visitor, next: &str) -> PageResult<(String, String)> {
+async fn start_login(
+    visitor: &Visitor,
+    next: String,
+    approves: Option<u64>,
+) -> PageResult<(String, String)> {
     let token = session::new_secret().map_err(|error| random_error(&error))?;
     let (_, login) = provider(visitor).await?;
     let started = login.begin(&Digest::of(token.reveal().as_bytes()));
@@ -74,7 +98,8 @@ async fn start_login(visitor: &Visitor, next: &str) -> PageResult<(String, Strin
         state: started.state,
         verifier: started.verifier,
         token,
-        next: next.to_owned(),
+        next,
+        approves,
     };
     let pending = serde_urlencoded::to_string(pending).map_err(|error| refused(&error))?;
     Ok((started.url, pending))
@@ -140,7 +165,10 @@ async fn log_in(
         hash: Digest::of(pending.token.reveal().as_bytes()),
         proof: proof.map_err(|error| refused(&error))?,
     };
-    visitor.change(&LOG_IN, (), &request).await.map(drop)
+    match pending.approves {
+        Some(number) => visitor.change(&APPROVE, number, &request).await,
+        None => visitor.change(&LOG_IN, (), &request).await.map(drop),
+    }
 }
 
 fn refused(error: &dyn std::error::Error) -> Refusal {
