@@ -19,13 +19,14 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::commands::{
     agent, audit, cert, cluster, completions, console, cron, definitions, delete, deploy, dev,
     domain, env, git, init, install, job, keep, log_drain, login, logs, machine, man_pages, new,
-    node, notify, offer, open, promote, publish, registry, release, repository, restart, rollback,
-    route, rules, run, runtime, scale, service, set, status, token, top, up, usage, user, validate,
-    what_if, why, workspace,
+    node, notify, offer, open, promote, protect, publish, registry, release, repository, restart,
+    rollback, route, rules, run, runtime, scale, service, set, status, token, top, up, usage, user,
+    validate, what_if, why, workspace,
 };
 use crate::connection::access::GlobalArguments;
 use crate::connection::{Connection, access};
 use crate::error::{CommandError, CommandResult};
+use crate::mcp;
 use crate::terminal::output::Output;
 
 pub(crate) use inference::IncompleteLine;
@@ -175,6 +176,14 @@ pub(crate) enum Verb {
     ///
     /// Files that the running instance has written there are carried over.
     Keep(keep::KeepArguments),
+    /// Make whatever a token does to an application undoable for a week.
+    Protect(protect::ProtectArguments),
+    /// Serve the Model Context Protocol on standard input and output, for coding agents.
+    Mcp {
+        /// Print a short SKILL.md instead, for agents that run `pm` themselves.
+        #[arg(long)]
+        skill: bool,
+    },
     /// Set up deployment with `git push`.
     #[command(subcommand, hide = true)]
     Git(git::GitVerb),
@@ -304,6 +313,14 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Export(verb) => with_connection(global, &verb, definitions::export),
         Verb::Apply(verb) => with_connection(global, &verb, definitions::apply),
         Verb::Keep(verb) => with_connection(global, &verb, keep::run),
+        Verb::Protect(verb) => match &verb.data_dir {
+            Some(path) => {
+                wait(async { protect::run(&Connection::for_node(path, global)?, &verb).await })
+            }
+            None => with_connection(global, &verb, protect::run),
+        },
+        Verb::Mcp { skill: true } => output.bytes(mcp::SKILL.as_bytes()),
+        Verb::Mcp { skill: false } => wait(mcp::serve(global, Arguments::definition())),
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => Ok(service_tools::run(&verb)?),
         Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {

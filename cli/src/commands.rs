@@ -29,6 +29,7 @@ pub(crate) mod notify;
 pub(crate) mod offer;
 pub(crate) mod open;
 pub(crate) mod promote;
+pub(crate) mod protect;
 pub(crate) mod publish;
 pub(crate) mod registry;
 pub(crate) mod release;

@@ -106,7 +106,11 @@ impl Connection {
         output: Output,
     ) -> CommandResult<Self> {
         Ok(Self {
-            client: access.client()?,
+            client: if output.is_json() {
+                access.client()?
+            } else {
+                access.client()?.reporting_points(report_point)
+            },
             url: access.url,
             workspace,
             output,
@@ -366,4 +370,15 @@ fn not_found_hint(name: &str, names: &[&str], workspace: &WorkspaceStub) -> Stri
 /// An idempotency key, with which one invocation can repeat a change without making it twice.
 pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
+}
+
+/// Prints what the cluster says about a point to return to, unless it has just said the same.
+fn report_point(text: &str) {
+    static LAST: std::sync::Mutex<String> = std::sync::Mutex::new(String::new());
+    if LAST
+        .lock()
+        .is_ok_and(|mut last| std::mem::replace(&mut *last, text.to_owned()) != text)
+    {
+        crate::terminal::progress::write_stderr(&format!("protected: {text}"));
+    }
 }

@@ -9,6 +9,7 @@ mod configuration;
 mod connection;
 mod embedded_manual;
 mod error;
+mod mcp;
 mod older_clusters;
 mod projects;
 mod ssh_session;

@@ -108,7 +108,9 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
             return Err(error.next("redirect it: `cluster backup - > cluster.tar`"));
         }
         Verb::Token(token) if token.data_dir().is_some() => return Err(local_only_error()),
+        Verb::Protect(protect) if protect.data_dir.is_some() => return Err(local_only_error()),
         Verb::Dev(_)
+        | Verb::Mcp { skill: false }
         | Verb::Up(_)
         | Verb::Agent(_)
         | Verb::Login(_)

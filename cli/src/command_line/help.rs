@@ -57,9 +57,9 @@ const SECTIONS: [(&str, &str); 5] = [
         "Applications",
         "install init set release scale stop start cron repository app",
     ),
-    ("Data and traffic", "service keep domain route"),
+    ("Data and traffic", "service keep protect domain route"),
     ("Monitoring", "why top job notify console"),
-    ("Accounts", "login logout user workspace"),
+    ("Accounts", "login logout user workspace mcp"),
     ("Machines", "dev up cluster node agent"),
 ];
 

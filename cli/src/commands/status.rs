@@ -40,13 +40,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             true => Vec::new(),
             false => last_output::collect(connection, &view, view.last_gone(1)).await,
         };
+        let protection = super::protect::status(connection, &view).await;
         return connection.print(&view, |view| {
             let updates = describe_updates(
                 std::slice::from_ref(view),
                 &arguments.catalog,
                 &connection.workspace,
             );
-            detail(view, &last_output) + &updates
+            detail(view, &last_output) + &protection + &updates
         });
     }
     let views = connection

@@ -138,6 +138,10 @@ pub const DEBIAN_13_SERVER: Need = new(
 );
 /// The programs of a server with buckets, accounts and DNS zones.
 pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));
+/// A Python with the official client of the Model Context Protocol.
+pub const MCP_CLIENT: Need = new("mcp", INSTALL, || cached("mcp/bin/python"));
+/// A forge.
+pub const GITEA: Need = new("Gitea", INSTALL, || cached("gitea/bin/gitea"));
 /// The installer of toolchains: its wheels in `wheels`, and its module in `lib`.
 pub const RATTLER: Need = new("py-rattler", INSTALL, || cached("rattler"));
 /// The program that writes a client from the API's document.

@@ -93,6 +93,7 @@ mod packaging;
 #[cfg(test)]
 mod projects;
 #[cfg(test)]
+mod protection;
 mod readme;
 #[cfg(test)]
 mod releases;

@@ -51,7 +51,7 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
         backup_time.0.to_string().as_bytes(),
     );
     marked.map_err(|error| CommandError::file("begin the restore", &error))?;
-    Ok(agent::restore(
+    Ok(Box::pin(agent::restore(
         &directory,
         agent::BackupInput {
             backup: &mut io::stdin().lock(),
@@ -59,7 +59,7 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
         },
         settings,
         overrides,
-    )
+    ))
     .await?)
 }
 

@@ -319,7 +319,7 @@ async fn connections_share_a_link_until_their_node_is_removed() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&["pacemaker", "heart", "router"]).await?;
     pm(&cluster, "cluster firewall open").await?;
     let page = "more than one frame ".repeat(50_000);
-    let mut web = TestApp::command("web", "busybox httpd -f -p $PORT")?;
+    let web = TestApp::command("web", "busybox httpd -f -p %(port)d")?;
     web.file("index.html", &page)?;
     cluster.deploy(&web).await?;
     cluster.answers_through(&[3], "web").await?;

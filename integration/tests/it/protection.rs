@@ -1,0 +1,286 @@
+//! Protected applications: what an administrator's token can and cannot do to them.
+
+mod mcp;
+
+use std::fmt::Write as _;
+
+use anyhow::{Context as _, Result, ensure};
+use common::api::protection::{APPROVE, REQUESTS, VIEW};
+use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
+use common::api::{NoQuery, recovery};
+use common::digest::Digest;
+use common::secret::Secret;
+use integration::{DevOptions, DevProcess, TestApp, eventually};
+use serde_json::{Value, json};
+use testing::{need, require};
+
+use crate::support::{deploy, pm_line};
+
+const PASSWORD: &str = "four quite unrelated words";
+/// The secret of the administrator's token that attacks.
+const TOKEN: &str = "the token of a coding agent";
+
+/// Sends a request with [`TOKEN`], and returns the body of the response.
+async fn send(dev: &DevProcess, method: &str, path: &str, body: &Value) -> Result<Value> {
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .danger_accept_invalid_certs(true)
+        .build()?;
+    let request = client.request(
+        method.to_uppercase().parse()?,
+        format!("{}{path}", dev.api()?),
+    );
+    let response = request.bearer_auth(TOKEN).json(body).send().await?;
+    Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
+}
+
+/// Creates [`TOKEN`] and the user `laura`, and protects an application with her as its approver.
+async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
+    let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
+    dev.client()?
+        .change(
+            &common::api::tokens::CREATE,
+            (),
+            &serde_json::from_value(token)?,
+            None,
+        )
+        .await?;
+    let invitation = json!({ "name": "laura", "hash": Digest::of(b"invitation"), "ttl": 60_000 });
+    send(dev, "post", "/v1/people", &invitation).await?;
+    let line = format!("protect {application} --approver laura");
+    ensure!(
+        pm_line(dev, &line)
+            .await?
+            .failure()?
+            .stderr
+            .contains("not a user who has signed in")
+    );
+    let login = LogInRequest {
+        hash: Digest::of(b"first session"),
+        proof: LogInProof::Invitation {
+            invitation: Secret::new("invitation".to_owned()),
+            new_password: Secret::new(PASSWORD.to_owned()),
+        },
+    };
+    dev.client()?.change(&LOG_IN, (), &login, None).await?;
+    pm_line(dev, &line).await?.success().map(drop)
+}
+
+/// Approves the newest request with a password.
+async fn approve(dev: &DevProcess, password: &str) -> Result<()> {
+    let request = dev
+        .client()?
+        .get(&REQUESTS, (), &NoQuery {})
+        .await?
+        .pop()
+        .context("a request waits")?;
+    let proof = json!({ "password": { "name": "laura", "password": password } });
+    let login = json!({ "hash": Digest::of(request.url.as_bytes()), "proof": proof });
+    Ok(dev
+        .client()?
+        .change(
+            &APPROVE,
+            request.number,
+            &serde_json::from_value(login)?,
+            None,
+        )
+        .await?)
+}
+
+async fn run(dev: &DevProcess, script: &str) -> Result<String> {
+    let script = format!("sql() {{ psql \"$DATABASE_URL\" -qAtc \"$1\"; }}; {script}");
+    Ok(dev
+        .pm(&["run", "shop", "--", "sh", "-ec", &script])
+        .await?
+        .success()?
+        .stdout)
+}
+
+/// A shop with a row and an upload, whose database is being archived.
+async fn shop_with_data() -> Result<DevProcess> {
+    require(&[need::POSTGRES, need::BUSYBOX]);
+    let dev = DevProcess::start_with(DevOptions {
+        intervals: "archive=1000",
+        ..DevOptions::default()
+    })
+    .await?;
+    let mut shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
+    shop.set(
+        "/services",
+        json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]),
+    )?;
+    deploy(&dev, shop.set("/application/keep", json!(["uploads"]))?).await?;
+    run(
+        &dev,
+        "sql 'CREATE TABLE orders AS SELECT 7'; echo photo >uploads/a",
+    )
+    .await?;
+    pm_line(&dev, "service backup shop db --every 6h")
+        .await?
+        .success()?;
+    let names = (dev.application("shop").await?.id, "db".parse()?);
+    eventually("the archive has begun", || async {
+        let archive = dev
+            .client()
+            .ok()?
+            .get(&recovery::ARCHIVE, names.clone(), &NoQuery {})
+            .await
+            .ok()?;
+        archive.windows.last()?.is_open.then_some(())
+    })
+    .await?;
+    Ok(dev)
+}
+
+/// Sends a request to every endpoint that changes something or hands out a key. Returns those that wait, but should
+/// not, or the other way round.
+async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
+    let document = send(dev, "get", "/v1/openapi.json", &Value::Null).await?;
+    let id = dev.application("shop").await?.id.to_string();
+    let node = dev
+        .instances("shop")
+        .await?
+        .pop()
+        .context("it has an instance")?
+        .node
+        .to_string();
+    let names = [
+        ("{application}", &*id),
+        ("{workspace}", "default"),
+        ("{service}", "db"),
+        ("{person}", "laura"),
+        ("{number}", "1"),
+    ];
+    let mut surprises = String::new();
+    for (path, methods) in document["paths"].as_object().context("it has paths")? {
+        for (method, operation) in methods.as_object().context("it has methods")? {
+            let waits = operation["x-protection"] == "approval";
+            if !waits && ["get", "head", "parameters"].contains(&method.as_str()) {
+                continue;
+            }
+            // Draining the only node would be allowed, and would only stop the application.
+            let filled = path.replace("{node}", if waits { &node } else { "999" });
+            let filled = names
+                .iter()
+                .fold(filled, |path, (name, value)| path.replace(name, value));
+            let parts = filled
+                .split('/')
+                .map(|part| if part.starts_with('{') { "999" } else { part });
+            let body = match (method.as_str(), path.as_str()) {
+                ("post", "/v1/people") => {
+                    json!({ "name": "Laura", "hash": Digest::of(b"reset"), "ttl": 60_000 })
+                }
+                ("put", "/v1/roles") => json!({ "person": "laura", "role": "viewer" }),
+                _ => json!({}),
+            };
+            let response = send(dev, method, &Vec::from_iter(parts).join("/"), &body).await?;
+            if waits && method != "head" && response["code"] != "approval_required" {
+                writeln!(surprises, "{method} {path}: {response}")?;
+            }
+        }
+    }
+    Ok(surprises)
+}
+
+#[tokio::test]
+async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Result<()> {
+    let dev = shop_with_data().await?;
+    protect(&dev, "shop").await?;
+    let id = dev.application("shop").await?.id;
+
+    let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'; rm uploads/a";
+    let wrecked = dev
+        .pm(&["run", "shop", "--", "sh", "-ec", wreck])
+        .await?
+        .success()?;
+    pm_line(&dev, "env set shop MODE=evil").await?.success()?;
+    for _ in 0..9 {
+        pm_line(&dev, "service backup shop kept").await?.success()?;
+    }
+    let surprises = try_every_endpoint(&dev).await?;
+    eventually("the jobs that were allowed have ended", || async {
+        pm_line(&dev, "start shop").await.ok()?.success().ok()?;
+        dev.application("shop")
+            .await
+            .ok()?
+            .job
+            .is_none()
+            .then_some(())
+    })
+    .await?;
+    let status = pm_line(&dev, "status shop").await?.success()?.stdout;
+    pm_line(&dev, "protect shop --restore 1 --yes")
+        .await?
+        .success()?;
+
+    assert_eq!(surprises, "");
+    assert!(
+        wrecked.stderr.contains("`pm protect shop --restore 1`")
+            && wrecked.stderr.contains("the archive of `db`"),
+        "{}",
+        wrecked.stderr
+    );
+    assert!(
+        status.contains("is protected") && status.contains("agent wants to delete the application"),
+        "{status}"
+    );
+    assert_eq!(
+        run(
+            &dev,
+            "sql 'SELECT * FROM orders'; cat uploads/a; echo ${MODE-unset}"
+        )
+        .await?,
+        "7\nphoto\nunset\n"
+    );
+    let points = dev.client()?.get(&VIEW, id, &NoQuery {}).await?.points;
+    assert!(
+        points[0].before[0].contains("run the command (program: sh)"),
+        "{points:?}"
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
+    require(&[need::BUSYBOX]);
+    let dev = DevProcess::start().await?;
+    for name in ["shop", "blog"] {
+        deploy(&dev, &TestApp::command(name, "busybox httpd -f -p %(port)d")?).await?;
+    }
+    pm_line(&dev, "route access allow shop 192.0.2.0/24")
+        .await?
+        .success()?;
+    protect(&dev, "shop").await?;
+    let waits = async |line: &str| {
+        let errors = pm_line(&dev, &format!("{line} --format json"))
+            .await?
+            .stderr;
+        anyhow::Ok(errors.contains("approval_required") && errors.contains("/approvals/"))
+    };
+    let open = "route access allow shop 192.0.2.0/24 10.0.0.0/8";
+
+    assert!(waits(open).await?);
+    let request = dev
+        .client()?
+        .get(&REQUESTS, (), &NoQuery {})
+        .await?
+        .remove(0);
+    assert!(request.comparison[0].needs_consent(), "{request:?}");
+    assert!(approve(&dev, "the password of someone else").await.is_err() && waits(open).await?);
+    approve(&dev, PASSWORD).await?;
+    assert!(waits("route access allow shop 0.0.0.0/0").await?);
+    assert!(!waits(open).await?);
+
+    let invite = "user invite laura";
+    assert!(waits(invite).await?);
+    approve(&dev, PASSWORD).await?;
+    assert!(!waits(invite).await? && waits(invite).await?);
+    assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
+    pm_line(&dev, "protect blog --approver mallory")
+        .await?
+        .failure()?;
+    pm_line(&dev, "app delete blog --yes").await?.success()?;
+    dev.mark_passed();
+    Ok(())
+}
