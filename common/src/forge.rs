@@ -2,6 +2,9 @@
 //!
 //! This module is pure: it parses text, and returns requests to send.
 
+pub mod api;
+pub mod checks;
+
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -163,11 +166,6 @@ impl Forge {
     /// The request that reports a commit's status to the forge; none for a repository URL without `https`.
     #[must_use]
     pub fn status(self, repository: &str, status: &Status<'_>) -> Option<StatusRequest> {
-        let (scheme, rest) = repository.split_once("://")?;
-        let (host, _) = rest.split_once('/')?;
-        // The host may follow a login.
-        let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-        let path = path_of(repository);
         let commit = status.commit;
         let description: String = status
             .description
@@ -175,31 +173,10 @@ impl Forge {
             .take(DESCRIPTION_MAX_CHARACTERS)
             .collect();
         let name = format!("{STATUS_NAME}: {}", status.context);
-        let (url, authorization, names) = match self {
-            Self::GitHub if host.eq_ignore_ascii_case("github.com") => (
-                format!("https://api.github.com/repos/{path}/statuses/{commit}"),
-                ("authorization", "Bearer "),
-                ["pending", "success", "failure"],
-            ),
-            Self::GitHub => (
-                format!("{scheme}://{host}/api/v3/repos/{path}/statuses/{commit}"),
-                ("authorization", "Bearer "),
-                ["pending", "success", "failure"],
-            ),
-            Self::Gitea => (
-                format!("{scheme}://{host}/api/v1/repos/{path}/statuses/{commit}"),
-                ("authorization", "token "),
-                ["pending", "success", "failure"],
-            ),
-            Self::GitLab => (
-                // The project's path must be a single segment of the URL.
-                format!(
-                    "{scheme}://{host}/api/v4/projects/{}/statuses/{commit}",
-                    path.replace('/', "%2F")
-                ),
-                ("private-token", ""),
-                ["running", "success", "failed"],
-            ),
+        let url = format!("{}/statuses/{commit}", self.api_of(repository)?);
+        let names = match self {
+            Self::GitHub | Self::Gitea => ["pending", "success", "failure"],
+            Self::GitLab => ["running", "success", "failed"],
         };
         let [started, deployed, failed] = names;
         let state = match status.progress {
@@ -217,7 +194,7 @@ impl Forge {
         let body = texts.map(|(name, text)| (name.to_owned(), Value::from(text)));
         Some(StatusRequest {
             url,
-            authorization,
+            authorization: self.authorization(),
             body: Value::Object(body.collect()),
         })
     }

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::forge::Forge;
+use crate::forge::checks::Checks;
 use crate::id::{JobId, VersionNumber};
 use crate::revision::Revision;
 use crate::secret::Secret;
@@ -150,4 +151,44 @@ pub struct FetchResult {
     /// Set if the commit was not deployed. Older tasks only print their error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<FetchError>,
+}
+
+/// A task that talks to a forge, and deploys nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgeTask {
+    /// The repository and its credentials.
+    pub repository: FetchTask,
+    /// What to do there.
+    pub action: ForgeAction,
+}
+
+/// The actions of a [`ForgeTask`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ForgeAction {
+    /// Find the newest commit of the branch.
+    FindCommit,
+    /// The same, with its checks.
+    ReadChecks,
+    /// Replace the webhooks that have this URL.
+    SetHook {
+        /// The cluster's address for webhooks.
+        url: String,
+        /// The secret of the new webhook; none only removes the old ones.
+        secret: Option<Secret>,
+    },
+}
+
+/// The standard output of a [`ForgeTask`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ForgeResult {
+    /// The kind of the forge, if its API was used.
+    pub forge: Option<Forge>,
+    /// The newest commit.
+    pub commit: Option<String>,
+    /// Its checks.
+    pub checks: Checks,
+    /// Why the task failed.
+    pub error: Option<FetchError>,
+    /// The seconds for which the forge wants no further requests.
+    pub retry_after: Option<u64>,
 }

@@ -41,7 +41,9 @@ use crate::duties::crowded_disks::CrowdedDisks;
 use crate::duties::expiries::Expiries;
 use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
-use crate::duties::repositories::{AbandonedPreviews, OutdatedPreviews, Repositories};
+use crate::duties::repositories::{
+    AbandonedPreviews, OutdatedPreviews, Repositories, RepositoryWatches,
+};
 use crate::duties::runner::DutyLoop;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
@@ -268,6 +270,11 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
         statistics: Arc::clone(&api.statistics),
     }));
     tasks.spawn(duties.clone().run(repositories.clone()));
+    tasks.spawn(
+        duties
+            .clone()
+            .run(RepositoryWatches::new(repositories.clone())),
+    );
     tasks.spawn(duties.clone().run(OutdatedPreviews(repositories.clone())));
     tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
     start_data_duties(tasks, api, &duties);

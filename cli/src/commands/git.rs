@@ -8,6 +8,7 @@
 //! user's rights, and finds any pacemaker that works.
 
 mod fetch;
+mod forge;
 mod hook;
 mod receiver;
 pub(crate) mod remote;
@@ -40,7 +41,13 @@ pub(crate) enum GitVerb {
         /// The task names a folder. Older releases refuse this flag instead of deploying the whole repository.
         #[arg(long)]
         folder: bool,
+        /// Deploy this commit instead of the newest.
+        #[arg(long)]
+        commit: Option<String>,
     },
+    /// Talk to a forge for the cluster.
+    #[command(hide = true)]
+    Forge,
     /// Show what deploying a repository would do; standard input has its address and credentials.
     #[command(hide = true)]
     Plan {
@@ -76,7 +83,12 @@ pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> CommandResu
         }
         GitVerb::Serve(arguments) => receiver::serve(arguments, global).await,
         GitVerb::Answer(arguments) => receiver::handle_push(arguments, global).await,
-        GitVerb::Fetch { application, .. } => fetch::run(application, global).await,
+        GitVerb::Fetch {
+            application,
+            commit,
+            ..
+        } => fetch::run(application, commit.as_deref(), global).await,
+        GitVerb::Forge => forge::run(crate::terminal::output::Output::new(global.format)).await,
         GitVerb::Plan {
             application,
             assume_command,

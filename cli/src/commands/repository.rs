@@ -104,6 +104,17 @@ fn describe(view: &RepositoryView) -> String {
     ] {
         text.extend(path.iter().map(|path| format!("{name:<15}{path}\n")));
     }
+    for (name, is_on) in [
+        ("polls", view.polls),
+        ("checks first", view.waits_for_checks),
+    ] {
+        text += &format!("{name:<15}{}\n", if is_on { "yes" } else { "no" });
+    }
+    text.extend(
+        view.not_live
+            .iter()
+            .map(|reason| format!("not live       {reason}\n")),
+    );
     for waiting in &view.waiting {
         text += &format!("under way      {waiting}\n");
     }

@@ -212,6 +212,26 @@ impl RemoteRevision<'_> {
         })
     }
 
+    /// Asks for the newest commit of the branch, without fetching it.
+    pub(crate) fn newest_commit(&self) -> CommandResult<String> {
+        let action = format!("read {}", without_password(self.address));
+        let name = self.branch.map_or_else(
+            || "HEAD".to_owned(),
+            |branch| format!("refs/heads/{branch}"),
+        );
+        let mut command = git();
+        self.credentials.add_to(&mut command);
+        command.args(["ls-remote", "--", self.address, &name]);
+        let listed = output_of(command, "git", &action)?;
+        let mut references = listed.lines().filter_map(|line| line.split_once('\t'));
+        let found = references.find(|(commit, listed)| {
+            *listed == name && commit.bytes().all(|digit| digit.is_ascii_hexdigit())
+        });
+        let (commit, _) =
+            found.ok_or_else(|| CommandError::failed(&action, "it does not have the branch"))?;
+        Ok(commit.to_owned())
+    }
+
     fn fetch_by_git(&self, directory: &Path, action: &str) -> CommandResult {
         let git = || {
             let mut command = git();
@@ -346,9 +366,16 @@ fn create_temp_dir(action: &str) -> CommandResult<TemporaryDirectory> {
 }
 
 /// Runs a program, and shows its messages only if it fails.
-fn run_quietly(mut command: Command, program: &str, action: &str) -> CommandResult {
+fn run_quietly(command: Command, program: &str, action: &str) -> CommandResult {
+    output_of(command, program, action).map(drop)
+}
+
+/// The same, but returns its output.
+fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult<String> {
     match command.stdin(Stdio::null()).output() {
-        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        }
         Ok(output) => {
             let stderr = String::from_utf8_lossy(&output.stderr);
             // Lines of ssh end with `\r\n`.

@@ -18,7 +18,8 @@ pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<Repositor
         "Deploy an application from a repository after every push",
     )
     .role(UserRole::Developer)
-    .anywhere();
+    .anywhere()
+    .waits_up_to(HOOK_TIMEOUT);
 
 /// Show the repository of an application.
 pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<RepositoryView>> = Endpoint::get(
@@ -45,7 +46,8 @@ pub const DISCONNECT: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delet
     "Disconnect the repository from the application, which keeps running",
 )
 .answers(204)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.waits_up_to(HOOK_TIMEOUT);
 
 /// Receive a webhook from GitHub, GitLab or Gitea, signed with the repository's secret.
 pub const HOOK: Endpoint<ApplicationId, NoQuery, Octets, Text> = Endpoint::post(
@@ -55,6 +57,8 @@ pub const HOOK: Endpoint<ApplicationId, NoQuery, Octets, Text> = Endpoint::post(
 )
 .access(Access::Public);
 
+/// The wait for a request that also changes the webhook at the forge.
+const HOOK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(90);
 /// Shown as the branch if none was chosen.
 pub const MAIN_BRANCH: &str = "(main branch)";
 /// The shortest secret for signing webhooks.
@@ -89,6 +93,12 @@ pub struct ConnectRepository {
     /// connected; then the stored secret is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hook_secret: Option<Secret>,
+    /// True if the cluster also looks for new commits itself. If omitted, it stays as it is, or is true at first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub polls: Option<bool>,
+    /// True if a commit is deployed only after its checks have passed. If omitted, it stays as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for_checks: Option<bool>,
 }
 
 /// A repository, without its credentials.
@@ -111,6 +121,21 @@ pub struct RepositoryView {
     pub waiting: Vec<String>,
     /// The results of the last commits, newest last.
     pub fetches: Vec<FetchView>,
+    /// True if the cluster also looks for new commits itself.
+    #[serde(default)]
+    pub polls: bool,
+    /// True if a commit is deployed only after its checks have passed.
+    #[serde(default)]
+    pub waits_for_checks: bool,
+    /// The forge at which the cluster has created the webhook, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hook_forge: Option<crate::forge::Forge>,
+    /// Why the webhook could not be created; only in the response to connecting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hook_failure: Option<String>,
+    /// Why the newest commit is not live, in words; omitted if it is, or is being deployed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_live: Option<String>,
 }
 
 /// The result of a commit.

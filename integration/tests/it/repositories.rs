@@ -1,5 +1,6 @@
 //! Applications that come from a repository whenever something is pushed there.
 
+mod gitea;
 mod scrubbing;
 
 use std::fs;

@@ -60,6 +60,7 @@ commands! {
     applications::old_packages { DropVersions, ForgetDeleted }
     applications::packages { CommitPackage, ForgetPackages }
     applications::repository { ConnectRepository, WantFetch, #[serde(rename = "NoteFetch")] RecordFetch }
+    applications::repository::watch { RecordLook, RecordHook }
     applications::restart { Restart }
     applications::rules { ChangeRule }
     applications::scale { Scale }

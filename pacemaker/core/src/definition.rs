@@ -123,11 +123,7 @@ impl State {
                 .shared_channels(*id)
                 .map(|(_, channel)| channel)
                 .collect(),
-            repository: repository.clone().map(|one| Repository {
-                wanted: BTreeMap::new(),
-                fetches: Vec::new(),
-                ..*one
-            }),
+            repository: repository.as_deref().map(Repository::settings),
             previews: previews.clone(),
             stopped: *stopped,
         };

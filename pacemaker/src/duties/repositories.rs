@@ -7,6 +7,7 @@
 //! is lost.
 
 mod previews;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,6 +37,7 @@ use crate::nodes::task::DelegatedTask;
 use crate::raft::{ProposeError, Proposer};
 
 pub(crate) use self::previews::{AbandonedPreviews, OutdatedPreviews};
+pub(crate) use self::watch::RepositoryWatches;
 
 /// The name under which the secrets of a repository are sealed.
 const SEALED: &str = "PM_REPOSITORY";
@@ -209,6 +211,12 @@ impl Repositories {
         let url = request.url.clone();
         // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
         let guard = (!request.folder.is_default()).then(|| "--folder".to_owned());
+        // The same goes for a commit whose checks have passed.
+        let commit = due
+            .wanted
+            .commit
+            .as_ref()
+            .map(|commit| format!("--commit={commit}"));
         let request = serde_json::to_string(&request)
             .map_err(|error| RetryReason::Lost(error.to_string()))?;
         let token = self.issue_token(&workspace, &application).await?;
@@ -218,6 +226,7 @@ impl Repositories {
                 .map(str::to_owned)
                 .into_iter()
                 .chain(guard)
+                .chain(commit)
                 .collect(),
             secrets: BTreeMap::from([
                 ("PM_TOKEN", token.clone()),

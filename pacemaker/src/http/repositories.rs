@@ -6,16 +6,20 @@ use common::api::repositories::{
     CONNECT, ConnectRepository, DISCONNECT, FETCH, HOOK, HOOK_SECRET_MIN_CHARACTERS,
     RepositoryView, VIEW,
 };
-use common::forge;
+use common::forge::{self, Forge};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::protocol::Feature;
 use common::repository::Keys;
+use common::repository::{ForgeAction, ForgeResult};
+use common::secret::Secret;
 use pacemaker_core::State;
+use pacemaker_core::command::RecordHook;
 use pacemaker_core::command::{self, Command, WantFetch};
+use pacemaker_core::records::repositories::Watch;
 use pacemaker_core::records::repositories::{BRANCH, Repository};
 use pacemaker_core::records::users::Scope;
 
-use crate::duties::repositories::Secrets;
+use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
 use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Call, Route, raw, typed};
@@ -40,6 +44,8 @@ async fn connect(
     let (workspace, name) = (&wanted.workspace, &wanted.application);
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     check_url(&wanted.url)?;
+    let before = api.read(|state| known_repository(state, &wanted).cloned());
+    let watch = api.read(|state| watch_of(state, &wanted))?;
     let known = known_secrets(&api, &wanted);
     let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
     let hook = wanted
@@ -61,6 +67,11 @@ async fn connect(
         keys: wanted.keys.unwrap_or(keys),
         hook,
     };
+    let hook_secret = secrets
+        .keys
+        .password
+        .is_some()
+        .then(|| secrets.hook.clone());
     let secrets = secrets.seal(&api.context);
     let repository = Repository {
         url: wanted.url,
@@ -71,22 +82,105 @@ async fn connect(
         secrets: secrets.map_err(|error| Failure::internal("sealing keys", &error))?,
         wanted: std::collections::BTreeMap::new(),
         fetches: Vec::new(),
+        watch,
     };
     let connect = Command::ConnectRepository(command::ConnectRepository {
         workspace: workspace.clone(),
         application: name.clone(),
-        repository: Some(repository),
+        repository: Some(repository.clone()),
     });
     api.propose(call.key.once(connect)).await?;
-    show(&api, find(&api, workspace, name)?)
+    let id = find(&api, workspace, name)?;
+    if let Some(former) = before.filter(|former| former.url != repository.url) {
+        remove_hook(&api, id, &former).await;
+    }
+    let hook_failure = match hook_secret {
+        Some(secret) => add_hook(&api, id, &repository, secret).await?,
+        None => None,
+    };
+    Ok(RepositoryView {
+        hook_failure,
+        ..show(&api, id)?
+    })
+}
+
+/// Creates the webhook. Returns the reason if the forge does not allow that.
+async fn add_hook(
+    api: &Api,
+    application: ApplicationId,
+    repository: &Repository,
+    secret: Secret,
+) -> ApiResult<Option<String>> {
+    if !api.read(|state| state.supports(Feature::RepositoryWatches)) {
+        return Ok(None);
+    }
+    let result = set_hook(api, application, repository, Some(secret)).await;
+    if let (None, Some(forge)) = (&result.error, result.forge) {
+        api.propose(Command::RecordHook(RecordHook { application, forge }))
+            .await?;
+    }
+    Ok(result.error.map(|error| error.why))
+}
+
+/// The repository that the application has now, whatever its address.
+fn known_repository<'a>(state: &'a State, wanted: &ConnectRepository) -> Option<&'a Repository> {
+    match state.deployment_scope(&wanted.workspace, &wanted.application)? {
+        Scope::Application(application) => state.repository(application).ok(),
+        Scope::Cluster | Scope::Workspace(_) => None,
+    }
+}
+
+/// A new connection polls. An old one keeps its options, and what it knows about its branch.
+fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
+    let known = known_repository(state, wanted).filter(|known| known.url == wanted.url);
+    let polls = state.supports(Feature::RepositoryWatches);
+    let mut watch = known.map_or_else(
+        || Watch {
+            polls,
+            ..Watch::default()
+        },
+        |known| known.watch.clone(),
+    );
+    watch.polls = wanted.polls.unwrap_or(watch.polls);
+    watch.waits_for_checks = wanted.waits_for_checks.unwrap_or(watch.waits_for_checks);
+    if watch.waits_for_checks && Forge::GitHub.api_of(&wanted.url).is_none() {
+        let reason =
+            "Checks are read with the forge's API, so connect the repository by its https address.";
+        return Err(Failure::bad_request("repository_invalid", reason));
+    }
+    if !watch.waits_for_checks || known.is_some_and(|known| known.branch != wanted.branch) {
+        watch.head = None;
+    }
+    (watch.is_asked, watch.failing) = (watch.waits_for_checks, None);
+    Ok(watch)
+}
+
+/// Replaces the webhook at the forge; without a secret, removes it.
+async fn set_hook(
+    api: &Api,
+    id: ApplicationId,
+    repository: &Repository,
+    secret: Option<Secret>,
+) -> ForgeResult {
+    let url = api.public_url(&HOOK.path_to(&id));
+    let repositories = Repositories::new(&api.proposer, &api.context, &api.one_offs);
+    repositories
+        .ask_forge(id, repository, ForgeAction::SetHook { url, secret })
+        .await
+}
+
+/// Removes the webhook, if the cluster has created it. One that stays is refused from now on.
+async fn remove_hook(api: &Api, id: ApplicationId, repository: &Repository) {
+    if repository.watch.hook_forge.is_some()
+        && let Some(error) = set_hook(api, id, repository, None).await.error
+    {
+        tracing::warn!(application = %id, reason = error.why, "could not remove the webhook of a disconnected repository");
+    }
 }
 
 /// Previews are private, unless the request says otherwise or this repository already has public ones.
 fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
-    let known = match state.deployment_scope(&wanted.workspace, &wanted.application) {
-        Some(Scope::Application(application)) => state.repository(application).ok(),
-        _ => None,
-    };
+    let known = known_repository(state, wanted);
     let were_public = known.is_some_and(|known| {
         known.url == wanted.url && known.has_previews && !known.has_private_previews
     });
@@ -97,11 +191,7 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
 /// The secrets that the cluster already has for the same address; another host must not get them.
 fn known_secrets(api: &Api, wanted: &ConnectRepository) -> Option<Secrets> {
     let sealed = api.read(|state| {
-        let scope = state.deployment_scope(&wanted.workspace, &wanted.application);
-        let Some(Scope::Application(application)) = scope else {
-            return None;
-        };
-        let known = state.repository(application).ok()?;
+        let known = known_repository(state, wanted)?;
         (known.url == wanted.url).then(|| known.secrets.clone())
     });
     Secrets::open(&sealed?, &api.context)
@@ -161,12 +251,11 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryV
 }
 
 fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
+    let hook = api.public_url(&HOOK.path_to(&application));
     let view = api.read(|state| {
-        let host = state.api_hostname().unwrap_or_default();
-        let url = state.addresses(api.routers).url(&host);
-        let path = HOOK.path_to(&application);
-        let hook = format!("{}{path}", url.trim_end_matches('/'));
-        Ok::<_, command::Rejection>(state.repository(application)?.view(application, hook))
+        state
+            .repository(application)
+            .map(|known| known.view(application, hook))
     });
     Ok(view?)
 }
@@ -181,6 +270,10 @@ async fn disconnect(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
     let (Some(workspace), Some(application)) = (workspace, name) else {
         return Ok(());
     };
+    // First, because an application without a release goes with its repository.
+    if let Some(repository) = api.read(|state| state.repository(call.path).ok().cloned()) {
+        remove_hook(&api, call.path, &repository).await;
+    }
     let command = Command::ConnectRepository(command::ConnectRepository {
         workspace,
         application,

@@ -11,27 +11,31 @@ use common::revision::Revision;
 use super::failed;
 use crate::commands::deploy::{DeployOutput, Deployment};
 use crate::connection::access::GlobalArguments;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::projects::revision;
 use crate::projects::source::{Credentials, RemoteRevision, Source, is_repository};
 use crate::terminal::output::Output;
 use crate::terminal::progress::write_stderr;
 
 /// The variable that says what to fetch.
-const REQUEST_VARIABLE: &str = "PM_FETCH";
+pub(super) const REQUEST_VARIABLE: &str = "PM_FETCH";
 /// The largest request on standard input: far more than a private key.
 const REQUEST_MAX_BYTES: u64 = 1 << 20;
 /// How long to wait for the forge; the deployment does not depend on it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments) -> CommandResult {
+pub(super) async fn run(
+    application: &ApplicationName,
+    commit: Option<&str>,
+    global: &GlobalArguments,
+) -> CommandResult {
     let action = format!("fetch the repository of `{application}`");
     let request = std::env::var(REQUEST_VARIABLE).ok();
     let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());
     let request =
         request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
     let mut fetched = Fetched::default();
-    let deployed = fetch_and_deploy(&request, application, global, &mut fetched).await;
+    let deployed = fetch_and_deploy((&request, commit), application, global, &mut fetched).await;
     let error = deployed.as_ref().err().map(|error| FetchError {
         code: error.code.clone(),
         why: error.reason.clone(),
@@ -45,15 +49,15 @@ pub(super) async fn run(application: &ApplicationName, global: &GlobalArguments)
     deployed
 }
 
-/// Deploys the newest commit. `fetched` gets each fact as soon as it is known.
+/// Deploys a commit, or else the newest. `fetched` gets each fact as soon as it is known.
 async fn fetch_and_deploy(
-    request: &FetchTask,
+    (request, commit): (&FetchTask, Option<&str>),
     application: &ApplicationName,
     global: &GlobalArguments,
     fetched: &mut Fetched,
 ) -> CommandResult {
     let next = "`pm repository connect` with `--user NAME` asks for a token with read access";
-    let mut source = fetch(request, next)?;
+    let mut source = fetch(request, commit, next)?;
     fetched.revision = revision::detect(&source.directory);
     let reporter = Reporter {
         request,
@@ -95,7 +99,11 @@ pub(super) async fn plan(
             &"its address must begin like `https://` or `git@`",
         ));
     }
-    let mut source = fetch(&request, "enter the credentials under “Private repository”")?;
+    let mut source = fetch(
+        &request,
+        None,
+        "enter the credentials under “Private repository”",
+    )?;
     let mut deployment = Deployment::of_folder(application, &mut source, &request.folder)?;
     deployment.arguments.assume_command = assume_command;
     let mut global = global.clone();
@@ -104,22 +112,25 @@ pub(super) async fn plan(
 }
 
 /// Fetches the repository of a task. `next` is the advice if it refuses access.
-fn fetch(request: &FetchTask, next: &str) -> CommandResult<Source> {
+fn fetch(request: &FetchTask, commit: Option<&str>, next: &str) -> CommandResult<Source> {
     let wanted = RemoteRevision {
         address: &request.url,
         branch: request.branch.as_deref(),
-        commit: None,
+        commit,
         credentials: &Credentials::from_keys(&request.keys, &request.url)?,
     };
-    wanted.fetch().map_err(|mut error| {
-        let patterns = ["could not read Username", "Authentication failed"];
-        if patterns.iter().any(|sign| error.reason.contains(sign)) {
-            FetchError::ACCESS_REFUSED.clone_into(&mut error.code);
-            error.next(next)
-        } else {
-            error
-        }
-    })
+    wanted.fetch().map_err(|error| mark_refusal(error, next))
+}
+
+/// Gives an error of git its own code and this advice, if the repository has refused access.
+pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError {
+    let patterns = ["could not read Username", "Authentication failed"];
+    if patterns.iter().any(|sign| error.reason.contains(sign)) {
+        FetchError::ACCESS_REFUSED.clone_into(&mut error.code);
+        error.next(next)
+    } else {
+        error
+    }
 }
 
 /// Reports the status of a commit to a forge.

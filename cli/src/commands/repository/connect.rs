@@ -24,8 +24,8 @@ use crate::terminal::value;
   pm repository connect shop https://github.com/acme/shop.git                 # a public repository
   pm repository connect shop https://github.com/acme/shop.git --user acme     # asks for a token
   pm repository connect shop git@github.com:acme/shop.git                     # creates a deploy key
-The cluster keeps the credentials, and never shows them. With a user and a token, it also reports the status of each
-commit to the forge.")]
+The cluster keeps the credentials, and never shows them. With a user and a token, it also creates the webhook,
+and reports the status of each commit to the forge.")]
 pub(crate) struct ConnectArguments {
     /// The application; it need not be deployed yet.
     pub(super) application: ApplicationName,
@@ -49,6 +49,12 @@ pub(crate) struct ConnectArguments {
     /// Let anyone open new previews, without signing in [default: as before, or false].
     #[arg(long, requires = "pull_requests", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
     public_previews: Option<bool>,
+    /// Also look for new commits every five minutes [default: as before, or true].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
+    poll: Option<bool>,
+    /// Deploy a commit only after its checks at the forge have passed [default: as before, or false].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
+    wait_for_checks: Option<bool>,
     /// Return immediately instead of waiting for the first deployment.
     #[arg(long)]
     detach: bool,
@@ -98,6 +104,8 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
         folder: arguments.folder.clone().into(),
         keys,
         hook_secret: hook_secret.clone().map(Secret::new),
+        polls: arguments.poll,
+        waits_for_checks: arguments.wait_for_checks,
     };
     let view = connection.change(&CONNECT, (), &request, &action).await?;
     let id = view.application;
@@ -109,7 +117,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     connection.print(&connected, |connected| {
         next_steps(&request, connected, is_new)
     })?;
-    if is_new {
+    if is_new || connected.view.waits_for_checks {
         return Ok(());
     }
     fetch(connection, id, name, arguments.detach).await
@@ -148,16 +156,30 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
     };
     let branch = view.branch.as_ref();
     let branch = branch.map_or_else(|| "its main branch".to_owned(), |name| format!("`{name}`"));
-    let mut text = match hook_secret {
-        Some(secret) => format!(
+    let mut text = match (hook_secret, view.hook_forge) {
+        (_, Some(forge)) if view.hook_failure.is_none() => {
+            format!("{forge} has the webhook. Every push to {branch} deploys `{name}`.\n")
+        }
+        (Some(secret), _) => format!(
             "Add this webhook to the repository. Then every push to {branch} deploys `{name}`:\n  \
              address  {}\n  secret   {secret}\n  events   {events}\n",
             view.hook
         ),
-        None => format!(
+        (None, _) => format!(
             "Every push to {branch} deploys `{name}`. The webhook stays the same, for {events}.\n"
         ),
     };
+    text.extend(
+        view.hook_failure
+            .iter()
+            .map(|reason| format!("The cluster could not create the webhook itself: {reason}.\n")),
+    );
+    if view.waits_for_checks {
+        let typed = with_workspace(name.as_str(), &request.workspace);
+        text += &format!(
+            "Each commit waits for its checks, also the first. `pm repository show {typed}` says how far it is.\n"
+        );
+    }
     if let Some(key) = public_key.as_ref().filter(|_| is_new) {
         let typed = with_workspace(name.as_str(), &request.workspace);
         text += &format!(

@@ -6,6 +6,8 @@
 //! A request names a branch, and never a commit. So a webhook that arrives twice, late or out of order still leads to
 //! the newest commit. The request stays until a leader has completed it, even if others die in between.
 
+pub(crate) mod watch;
+
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
 use common::forge::Forge;
 use common::id::{ApplicationId, ApplicationName, Generation, WorkspaceStub};
@@ -21,7 +23,7 @@ use crate::limits::{
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
-use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository};
+use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository, Watch};
 use crate::state::State;
 use crate::text::{tail, truncate};
 use crate::transition::Transition;
@@ -87,7 +89,13 @@ impl LogCommand for ConnectRepository {
             .repository
             .as_ref()
             .is_some_and(|one| !one.folder.is_default());
-        Some(if has_folder {
+        let is_watched = self
+            .repository
+            .as_ref()
+            .is_some_and(|repository| repository.watch != Watch::default());
+        Some(if is_watched {
+            Feature::RepositoryWatches
+        } else if has_folder {
             Feature::RepositoryFolders
         } else if self
             .repository
@@ -191,6 +199,14 @@ impl LogCommand for WantFetch {
         let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
             return Err(no_repository(&name));
         };
+        if self.pull_request == BRANCH && repository.watch.is_active() {
+            repository.watch.changed = requested;
+            // Only a user can skip the checks.
+            if repository.watch.waits_for_checks && self.forge.is_some() {
+                repository.watch.is_asked = true;
+                return Ok(Outcome::Done);
+            }
+        }
         let is_new = !repository.wanted.contains_key(&self.pull_request);
         if is_new && repository.wanted.len() >= PREVIEWS_MAX {
             return Err(RejectionCode::LimitExceeded.with(format!(
@@ -202,6 +218,7 @@ impl LogCommand for WantFetch {
             branch: self.branch.clone(),
             is_closed: self.is_closed,
             forge: self.forge,
+            commit: None,
         };
         repository.wanted.insert(self.pull_request, wanted);
         Ok(Outcome::Done)
@@ -219,7 +236,7 @@ impl LogCommand for RecordFetch {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let ended = change.now();
+        let (ended, index) = (change.now(), change.index());
         let application = change.application(self.application);
         let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
             return Err(stale(
@@ -237,6 +254,9 @@ impl LogCommand for RecordFetch {
             let number = self.pull_request;
             repository.fetches.retain(|one| one.pull_request != number);
             return Ok(Outcome::Done);
+        }
+        if self.pull_request == BRANCH {
+            repository.watch.note_fetch(&self.fetched, ended, index);
         }
         let failure = self.failure.as_ref();
         repository.fetches.push(FetchRecord {
@@ -329,6 +349,11 @@ impl Repository {
             hook,
             waiting: self.wanted.keys().map(|one| source(*one)).collect(),
             fetches: fetches.collect(),
+            polls: self.watch.polls,
+            waits_for_checks: self.watch.waits_for_checks,
+            hook_forge: self.watch.hook_forge,
+            hook_failure: None,
+            not_live: self.explain(),
         }
     }
 }

@@ -126,6 +126,7 @@ impl State {
             alerts.extend(self.health_alerts(application));
             alerts.extend(self.failed_schedules(application, now));
             alerts.extend(self.failed_fetch(application));
+            alerts.extend(self.unreadable_repository(application, now));
             alerts.extend(self.failed_canary(application));
             alerts.extend(self.failing_archives(application));
             let standby = self.file_standby_problem(application, now);
@@ -324,6 +325,23 @@ impl State {
         Some(
             self.alert(application.id, "repository", summary, &text)?
                 .at(fetch.ended),
+        )
+    }
+
+    fn unreadable_repository(&self, application: &Application, now: Timestamp) -> Option<Alert> {
+        application
+            .repository
+            .as_ref()
+            .filter(|repository| repository.watch.has_failed(now))?;
+        let text = format!(
+            "Pushes may not be deployed.\n`pm repository show {}` says why.",
+            self.typed(application.id)
+        );
+        self.alert(
+            application.id,
+            "repository-watch",
+            "could not read its repository for an hour",
+            &text,
         )
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::forge::Forge;
+use common::forge::checks::Verdict;
 use common::id::Generation;
 use common::repository::{FetchError, Fetched, ProjectFolder};
 use common::time::Timestamp;
@@ -36,6 +37,39 @@ pub struct Repository {
     /// The results of the last fetches, newest last.
     #[serde(default)]
     pub fetches: Vec<FetchRecord>,
+    /// What the cluster does and knows apart from webhooks.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub watch: Watch,
+}
+
+/// The cluster's own looks at a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watch {
+    /// True if it looks for new commits at intervals.
+    pub polls: bool,
+    /// True if a commit is deployed only after its checks have passed.
+    pub waits_for_checks: bool,
+    /// The forge at which it has created the webhook.
+    pub hook_forge: Option<Forge>,
+    /// True if a webhook or a user has asked for a look.
+    pub is_asked: bool,
+    /// The last request or fetch. A look that began before it is out of date.
+    pub changed: Generation,
+    /// The newest commit that it has seen.
+    pub head: Option<Head>,
+    /// Since when and why the looks fail.
+    pub failing: Option<(Timestamp, String)>,
+}
+
+/// The newest commit of a branch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    /// Its ID.
+    pub commit: String,
+    /// When it was first seen.
+    pub seen: Timestamp,
+    /// Whether it is deployed. After [`Verdict::Deploy`], no look changes anything.
+    pub verdict: Verdict,
 }
 
 /// A pending fetch.
@@ -49,6 +83,9 @@ pub struct PendingFetch {
     pub is_closed: bool,
     /// The service that sent the request, and gets the result.
     pub forge: Option<Forge>,
+    /// The commit whose checks have passed; the newest one if none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
 }
 
 /// The result of a fetch.

@@ -88,11 +88,14 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
 
 fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
     html! {
+        @if let Some(reason) = &repository.not_live { p .note { b { "The newest commit is not live. " } (crate::labels::capitalized(reason)) } }
         dl .facts {
             dt { "URL" } dd { code { (repository.url) } }
             dt { "Branch" } dd { (repository.branch.as_deref().unwrap_or("main branch")) }
             dt { "Previews" } dd { @if repository.has_previews { "For each pull request" } @else { "Off" } }
-            dt { "Webhook" } dd { code data-copy { (repository.hook) } }
+            dt { "Webhook" } dd { code data-copy { (repository.hook) } @if let Some(forge) = repository.hook_forge { " (created at " (forge) ")" } }
+            dt { "Polling" } dd { @if repository.polls { "Every five minutes" } @else { "Off" } }
+            dt { "Checks" } dd { @if repository.waits_for_checks { "Must pass first" } @else { "Not awaited" } }
         }
         div .actions {
             form method="post" action=(app.path("/repository/fetch")) { button .main { "Deploy latest commit" } }
@@ -181,8 +184,13 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
         folder: repository.folder,
         keys: None,
         hook_secret: Some(secret.clone()),
+        polls: None,
+        waits_for_checks: None,
     };
-    visitor.change(&CONNECT, (), &request).await?;
+    let connected = visitor.change(&CONNECT, (), &request).await?;
+    if connected.hook_forge.is_some() && connected.hook_failure.is_none() {
+        return redirect(app.path("/repository"));
+    }
     let page = app.page("/repository").fixed(html! {
         h2 { "Deploy every push automatically" }
         p { "Add a webhook to the repository for pushes" @if request.has_previews { " and pull requests" }

@@ -91,6 +91,8 @@ pub(super) async fn connection(
         folder: task.folder,
         has_previews: form.values.has("previews"),
         has_public_previews: None,
+        polls: None,
+        waits_for_checks: None,
         keys: Some(task.keys).filter(|keys| *keys != Keys::default()),
     })
 }

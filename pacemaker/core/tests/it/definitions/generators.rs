@@ -160,6 +160,7 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
             secrets: sealed(variant),
             wanted: BTreeMap::new(),
             fetches: Vec::new(),
+            watch: pacemaker_core::records::repositories::Watch::default(),
         }),
         previews: Previews {
             variables: [("STORE".to_owned(), random_value(random))].into(),

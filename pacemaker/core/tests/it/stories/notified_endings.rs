@@ -101,6 +101,7 @@ fn a_failed_fetch_is_reported_until_the_branch_is_fetched_again() {
         secrets: Sealed(String::new()),
         wanted: BTreeMap::new(),
         fetches: Vec::new(),
+        watch: pacemaker_core::records::repositories::Watch::default(),
         has_private_previews: false,
     };
     let connect = Command::ConnectRepository(ConnectRepository {

@@ -1,0 +1,252 @@
+//! A task of the cluster that talks to a forge: it finds the newest commit, reads its checks, or sets the webhook.
+
+use std::time::Duration;
+
+use common::forge::Forge;
+use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
+use common::secret::Secret;
+use reqwest::{Client, Method, Response, StatusCode, redirect};
+use serde_json::Value;
+
+use super::failed;
+use super::fetch::REQUEST_VARIABLE;
+use crate::error::CommandResult;
+use crate::projects::source::{Credentials, RemoteRevision};
+use crate::terminal::output::Output;
+
+/// The time limit of one request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The entries of a page, which every forge allows, and the most pages of a list.
+const PAGE_LENGTH: usize = 50;
+const PAGES_MAX: usize = 40;
+/// The largest page. Check runs come with their reports.
+const PAGE_MAX_BYTES: usize = 16 << 20;
+/// The pause after a refusal that names none.
+const DEFAULT_PAUSE_SECONDS: u64 = 60;
+
+/// Why a forge did not do what was asked.
+#[derive(Debug, thiserror::Error)]
+enum ForgeError {
+    #[error("{0}")]
+    Git(String),
+    #[error("could not reach the API of the forge")]
+    Unreachable(#[from] reqwest::Error),
+    #[error(
+        "the forge refuses the token, which may have expired: connect again with `--user` and a new one"
+    )]
+    Unauthorized,
+    #[error("the forge responded with {0}; the token may lack a permission")]
+    Refused(StatusCode),
+    #[error("the forge has had too many requests, and asks for a pause")]
+    RateLimited(u64),
+    #[error("this address has no API of GitHub, GitLab, Gitea or Forgejo that accepts the token")]
+    Unknown,
+    #[error("the forge's response is too long, or not JSON")]
+    Unreadable,
+}
+
+pub(super) async fn run(output: Output) -> CommandResult {
+    let task = std::env::var(REQUEST_VARIABLE)
+        .ok()
+        .and_then(|text| serde_json::from_str(&text).ok());
+    let task: ForgeTask =
+        task.ok_or_else(|| failed("ask the forge", &"this command is only for the cluster"))?;
+    let mut result = ForgeResult::default();
+    if let Err(error) = carry_out(&task, &mut result).await {
+        if let ForgeError::RateLimited(seconds) = error {
+            result.retry_after = Some(seconds);
+        }
+        result.error = Some(FetchError::new(host::error_chain(&error)));
+    }
+    output.bytes(&serde_json::to_vec(&result).map_err(|error| failed("ask the forge", &error))?)
+}
+
+async fn carry_out(
+    ForgeTask { repository, action }: &ForgeTask,
+    result: &mut ForgeResult,
+) -> Result<(), ForgeError> {
+    if let ForgeAction::SetHook { url, secret } = action {
+        let api = ForgeApi::find(repository).await?;
+        result.forge = Some(api.forge);
+        return api.set_hook(url, secret.as_ref()).await;
+    }
+    let commit =
+        result.commit.insert(newest_commit(repository).map_err(
+            |error| match error.code.as_str() {
+                FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
+                _ => ForgeError::Git(error.reason.clone()),
+            },
+        )?);
+    if *action == ForgeAction::ReadChecks {
+        let api = ForgeApi::find(repository).await?;
+        for (path, pointer) in api.forge.check_lists(commit) {
+            for entry in api.list(&path, pointer).await? {
+                result.checks.add(&entry);
+            }
+        }
+        result.forge = Some(api.forge);
+    }
+    Ok(())
+}
+
+fn newest_commit(repository: &FetchTask) -> CommandResult<String> {
+    let remote = RemoteRevision {
+        address: &repository.url,
+        branch: repository.branch.as_deref(),
+        commit: None,
+        credentials: &Credentials::from_keys(&repository.keys, &repository.url)?,
+    };
+    remote
+        .newest_commit()
+        .map_err(|error| super::fetch::mark_refusal(error, ""))
+}
+
+/// The API of one repository.
+struct ForgeApi<'a> {
+    client: Client,
+    forge: Forge,
+    url: String,
+    token: Option<&'a Secret>,
+}
+
+impl<'a> ForgeApi<'a> {
+    /// Tries the kinds of forges, unless the repository's is known.
+    async fn find(repository: &'a FetchTask) -> Result<Self, ForgeError> {
+        // A redirect could take the token to another host.
+        let client = Client::builder()
+            .timeout(TIMEOUT)
+            .redirect(redirect::Policy::none())
+            .user_agent("paasmaker")
+            .build()?;
+        let api_of = |forge: Forge| {
+            let url = forge.api_of(&repository.url).ok_or(ForgeError::Unknown)?;
+            let (client, token) = (client.clone(), repository.keys.password.as_ref());
+            Ok(Self {
+                client,
+                forge,
+                url,
+                token,
+            })
+        };
+        if let Some(forge) = repository.forge.or_else(|| Forge::of_host(&repository.url)) {
+            return api_of(forge);
+        }
+        for forge in Forge::ALL {
+            let api = api_of(forge)?;
+            match async { read(api.send(Method::GET, "", None).await?).await }.await {
+                Ok(found) if found["id"].is_u64() => return Ok(api),
+                Err(error @ (ForgeError::Unreachable(_) | ForgeError::RateLimited(_))) => {
+                    return Err(error);
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Err(ForgeError::Unknown)
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Response, ForgeError> {
+        let mut request = self.client.request(method, format!("{}{path}", self.url));
+        if let Some(token) = self.token {
+            let (header, scheme) = self.forge.authorization();
+            request = request.header(header, format!("{scheme}{}", token.reveal()));
+        }
+        if let Some(body) = body {
+            request = request.json(&body);
+        }
+        let response = request.send().await.map_err(reqwest::Error::without_url)?;
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            StatusCode::UNAUTHORIZED => Err(ForgeError::Unauthorized),
+            status => {
+                Err(pause_of(&response)
+                    .map_or(ForgeError::Refused(status), ForgeError::RateLimited))
+            }
+        }
+    }
+
+    /// The entries of all pages of a list. A forge may use shorter pages than it is asked for.
+    async fn list(&self, path: &str, pointer: &str) -> Result<Vec<Value>, ForgeError> {
+        let mut all = Vec::new();
+        for page in 1..=PAGES_MAX {
+            let path = format!("/{path}?page={page}&per_page={PAGE_LENGTH}&limit={PAGE_LENGTH}");
+            let response = self.send(Method::GET, &path, None).await?;
+            let links = response
+                .headers()
+                .get("link")
+                .and_then(|links| links.to_str().ok());
+            // Not every version of Gitea says whether another page follows.
+            let has_next = self.forge == Forge::Gitea
+                || links.is_some_and(|links| links.contains("rel=\"next\""));
+            let mut body = read(response).await?;
+            let entries = body.pointer_mut(pointer).and_then(Value::as_array_mut);
+            let entries = entries.map(std::mem::take).unwrap_or_default();
+            let is_last = entries.is_empty() || !has_next;
+            all.extend(entries);
+            if is_last {
+                return Ok(all);
+            }
+        }
+        Err(ForgeError::Unreadable)
+    }
+
+    /// The old webhook goes first, because GitHub refuses a second one with the same URL.
+    async fn set_hook(&self, url: &str, secret: Option<&Secret>) -> Result<(), ForgeError> {
+        let hooks = self.list("hooks", "").await?;
+        let old = hooks
+            .iter()
+            .filter_map(|hook| self.forge.hook_id(hook, url));
+        for id in old {
+            self.send(Method::DELETE, &format!("/hooks/{id}"), None)
+                .await?;
+        }
+        if let Some(secret) = secret {
+            self.send(
+                Method::POST,
+                "/hooks",
+                Some(self.forge.new_hook(url, secret.reveal())),
+            )
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+async fn read(mut response: Response) -> Result<Value, ForgeError> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(reqwest::Error::without_url)?
+    {
+        bytes.extend_from_slice(&chunk);
+        if bytes.len() > PAGE_MAX_BYTES {
+            return Err(ForgeError::Unreadable);
+        }
+    }
+    serde_json::from_slice(&bytes).map_err(|_| ForgeError::Unreadable)
+}
+
+/// The seconds to wait, if a refusal is due to a rate limit. GitHub also uses 403 for that.
+fn pause_of(response: &Response) -> Option<u64> {
+    let number = |name: &str| {
+        response
+            .headers()
+            .get(name)?
+            .to_str()
+            .ok()?
+            .parse::<u64>()
+            .ok()
+    };
+    let reset = (number("x-ratelimit-remaining") == Some(0))
+        .then(|| number("x-ratelimit-reset"))
+        .flatten();
+    let until_reset = reset.map(|at| at.saturating_sub(node::tls::wall_clock().0 / 1000));
+    let unnamed =
+        (response.status() == StatusCode::TOO_MANY_REQUESTS).then_some(DEFAULT_PAUSE_SECONDS);
+    number("retry-after").or(until_reset).or(unnamed)
+}

@@ -1,0 +1,95 @@
+//! The addresses and bodies of a forge's API for one repository.
+
+use serde_json::{Value, json};
+
+use super::{Forge, path_of};
+
+impl Forge {
+    /// All kinds, in the order in which an unknown host is tried.
+    pub const ALL: [Self; 3] = [Self::Gitea, Self::GitLab, Self::GitHub];
+
+    /// The kind of a well-known host.
+    #[must_use]
+    pub fn of_host(repository: &str) -> Option<Self> {
+        match origin_of(repository)?.1.to_ascii_lowercase().as_str() {
+            "github.com" => Some(Self::GitHub),
+            "gitlab.com" => Some(Self::GitLab),
+            _ => None,
+        }
+    }
+
+    /// The URL of a repository in the API; none for an SSH address.
+    #[must_use]
+    pub fn api_of(self, repository: &str) -> Option<String> {
+        let ((scheme, host), path) = (origin_of(repository)?, path_of(repository));
+        Some(match self {
+            Self::GitHub if Self::of_host(repository) == Some(self) => {
+                format!("https://api.github.com/repos/{path}")
+            }
+            Self::GitHub => format!("{scheme}://{host}/api/v3/repos/{path}"),
+            Self::Gitea => {
+                // It may be served below a path.
+                let root_length = path
+                    .rmatch_indices('/')
+                    .nth(1)
+                    .map_or(0, |(at, _)| at.saturating_add(1));
+                let (root, name) = path.split_at(root_length);
+                format!("{scheme}://{host}/{root}api/v1/repos/{name}")
+            }
+            // The project's path must be a single segment of the URL.
+            Self::GitLab => format!(
+                "{scheme}://{host}/api/v4/projects/{}",
+                path.replace('/', "%2F")
+            ),
+        })
+    }
+
+    /// The header for a token, and the text that precedes the token in it.
+    #[must_use]
+    pub const fn authorization(self) -> (&'static str, &'static str) {
+        match self {
+            Self::GitHub => ("authorization", "Bearer "),
+            Self::Gitea => ("authorization", "token "),
+            Self::GitLab => ("private-token", ""),
+        }
+    }
+
+    /// The body that creates a webhook for pushes and pull requests.
+    #[must_use]
+    pub fn new_hook(self, url: &str, secret: &str) -> Value {
+        let (config, events) = (
+            json!({ "url": url, "content_type": "json", "secret": secret }),
+            ["push", "pull_request"],
+        );
+        match self {
+            Self::GitHub => {
+                json!({ "name": "web", "active": true, "events": events, "config": config })
+            }
+            Self::Gitea => {
+                json!({ "type": "gitea", "active": true, "events": events, "config": config })
+            }
+            Self::GitLab => {
+                json!({ "url": url, "token": secret, "push_events": true, "merge_requests_events": true })
+            }
+        }
+    }
+
+    /// The ID of a listed webhook, if it has this URL.
+    #[must_use]
+    pub fn hook_id(self, hook: &Value, url: &str) -> Option<u64> {
+        let own = match self {
+            Self::GitHub | Self::Gitea => hook.pointer("/config/url")?,
+            Self::GitLab => hook.get("url")?,
+        };
+        (own == url).then_some(hook["id"].as_u64()?)
+    }
+}
+
+/// The scheme and the host of a URL for HTTP.
+fn origin_of(repository: &str) -> Option<(&str, &str)> {
+    let (scheme, rest) = repository.split_once("://")?;
+    let (host, _) = rest.split_once('/')?;
+    // The host may follow a login.
+    let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
+    scheme.starts_with("http").then_some((scheme, host))
+}

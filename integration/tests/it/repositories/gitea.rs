@@ -1,0 +1,241 @@
+//! A real Gitea: its webhook, polls, and checks.
+
+use std::fs;
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use integration::{DevOptions, DevProcess, PmOutput, eventually, lasts};
+use serde_json::{Value, json};
+use testing::{need, require};
+use tokio::process::{Child, Command};
+
+use super::wait_for_body;
+use crate::support::{body, pm_line};
+
+const PASSWORD: &str = "password-of-ada";
+const REPOSITORY: &str = "/repos/ada/shop";
+
+struct Gitea {
+    url: String,
+    _server: Child,
+}
+
+impl Gitea {
+    /// Starts it with the private repository `ada/shop`. Its webhooks go to the router, whatever their hostname.
+    async fn start(dev: &DevProcess) -> Result<Self> {
+        let (home, router) = (dev.directory().join("gitea"), dev.router()?);
+        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let settings = format!(
+            "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\nDISABLE_SSH = true\n\
+             [database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n\
+             [webhook]\nALLOWED_HOST_LIST = *\nPROXY_URL = http://{router}\nPROXY_HOSTS = *\n"
+        );
+        fs::create_dir_all(home.join("custom/conf"))?;
+        fs::write(home.join("custom/conf/app.ini"), settings)?;
+        let gitea = |line: &str| {
+            let mut command = Command::new(need::GITEA.path());
+            command
+                .args(line.split(' '))
+                .env("GITEA_WORK_DIR", &home)
+                .env("HOME", &home)
+                .env("USER", "root")
+                .kill_on_drop(true);
+            command
+        };
+        let user = format!(
+            "admin user create --username ada --password {PASSWORD} --email ada@example.com --must-change-password=false"
+        );
+        for line in ["migrate", &user] {
+            let output = gitea(line).output().await?;
+            ensure!(output.status.success(), "{output:?}");
+        }
+        let forge = Self {
+            url: format!("http://127.0.0.1:{port}"),
+            _server: gitea("web").stdout(Stdio::null()).spawn()?,
+        };
+        let repository = json!({ "name": "shop", "private": true, "default_branch": "main" });
+        eventually("Gitea has the repository", || async {
+            forge.send("POST", "/user/repos", &repository).await.ok()
+        })
+        .await?;
+        Ok(forge)
+    }
+
+    async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        let request = reqwest::Client::builder()
+            .no_proxy()
+            .build()?
+            .request(method.parse()?, format!("{}/api/v1{path}", self.url));
+        let response = request
+            .basic_auth("ada", Some(PASSWORD))
+            .json(body)
+            .send()
+            .await?
+            .error_for_status()?;
+        Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
+    }
+
+    /// Commits a page with this text, and returns the commit.
+    async fn push(&self, text: &str) -> Result<String> {
+        let path = format!("{REPOSITORY}/contents/index.html");
+        let old = self
+            .send("GET", &path, &Value::Null)
+            .await
+            .unwrap_or_default();
+        let method = if old["sha"].is_null() { "POST" } else { "PUT" };
+        let pushed = self
+            .send(
+                method,
+                &path,
+                &json!({ "content": STANDARD.encode(text), "sha": old["sha"] }),
+            )
+            .await?;
+        Ok(pushed["commit"]["sha"]
+            .as_str()
+            .context("it names the commit")?
+            .to_owned())
+    }
+
+    async fn set_status(&self, commit: &str, context: &str, state: &str) -> Result<()> {
+        let status = json!({ "context": context, "state": state });
+        self.send("POST", &format!("{REPOSITORY}/statuses/{commit}"), &status)
+            .await
+            .map(drop)
+    }
+
+    async fn hooks(&self) -> Result<Vec<Value>> {
+        Ok(serde_json::from_value(
+            self.send("GET", &format!("{REPOSITORY}/hooks"), &Value::Null)
+                .await?,
+        )?)
+    }
+
+    /// Connects `shop` with a new token, which has this name.
+    async fn connect(&self, dev: &DevProcess, token: &str, option: &str) -> Result<String> {
+        let token = self
+            .send(
+                "POST",
+                "/users/ada/tokens",
+                &json!({ "name": token, "scopes": ["write:repository"] }),
+            )
+            .await?;
+        let url = format!("{}/ada/shop.git", self.url);
+        let arguments = [
+            "repository",
+            "connect",
+            "shop",
+            &url,
+            "--user",
+            "ada",
+            option,
+        ];
+        let config = dev.config_home();
+        let output = PmOutput::with_input(
+            &config,
+            &arguments,
+            token["sha1"].as_str().context("it has a secret")?,
+        );
+        Ok(output.await?.success()?.stdout)
+    }
+}
+
+async fn start() -> Result<(DevProcess, Gitea)> {
+    require(&[need::GITEA]);
+    let intervals = "repository_poll=1000,repository_checks=1000";
+    let dev = DevProcess::start_with(DevOptions {
+        intervals,
+        ..DevOptions::default()
+    })
+    .await?;
+    let gitea = Gitea::start(&dev).await?;
+    Ok((dev, gitea))
+}
+
+async fn wait_for_reason(dev: &DevProcess, reason: &str) -> Result<()> {
+    eventually(&format!("the cluster says that it {reason}"), || async {
+        let shown = pm_line(dev, "repository show shop").await.ok()?.stdout;
+        shown.contains(reason).then_some(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn webhook_is_created_and_polls_cover_for_it_without_undoing_a_rollback() -> Result<()> {
+    let (dev, gitea) = start().await?;
+    gitea.push("first").await?;
+
+    assert!(
+        gitea
+            .connect(&dev, "first", "--poll=false")
+            .await?
+            .contains("Gitea has the webhook")
+    );
+    gitea.push("by webhook").await?;
+    wait_for_body(&dev, "by webhook").await?;
+
+    gitea.connect(&dev, "second", "--poll").await?;
+    let hooks = gitea.hooks().await?;
+    assert_eq!(hooks.len(), 1);
+    gitea
+        .send(
+            "PATCH",
+            &format!("{REPOSITORY}/hooks/{}", hooks[0]["id"]),
+            &json!({ "active": false }),
+        )
+        .await?;
+    gitea.push("by poll").await?;
+    wait_for_body(&dev, "by poll").await?;
+
+    eventually("it is rolled back", || async {
+        pm_line(&dev, "rollback shop").await.ok()?.success().ok()
+    })
+    .await?;
+    // The leader looks for due polls every five seconds.
+    lasts(Duration::from_secs(11)).await;
+    assert_eq!(body(&dev, "shop").await?, "by webhook");
+
+    gitea
+        .send("DELETE", "/users/ada/tokens/second", &Value::Null)
+        .await?;
+    wait_for_reason(&dev, "refuses the token").await?;
+    gitea.connect(&dev, "third", "--detach").await?;
+    pm_line(&dev, "repository disconnect shop")
+        .await?
+        .success()?;
+    assert!(gitea.hooks().await?.is_empty());
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn commit_is_deployed_only_once_all_its_checks_have_passed() -> Result<()> {
+    let (mut dev, gitea) = start().await?;
+    let replaced = gitea.push("replaced").await?;
+    gitea.connect(&dev, "first", "--wait-for-checks").await?;
+    wait_for_reason(&dev, "is waiting for its first check").await?;
+
+    let commit = gitea.push("checked").await?;
+    gitea.set_status(&commit, "tests", "failure").await?;
+    // The failed check is on another page than the newest ones.
+    for number in 0..60 {
+        gitea
+            .set_status(&commit, &format!("lint {number}"), "success")
+            .await?;
+    }
+    wait_for_reason(&dev, "has failed its checks: tests").await?;
+    gitea.set_status(&replaced, "tests", "success").await?;
+    dev.kill().await?;
+    dev.spawn()?;
+    dev.ready().await?;
+    assert!(dev.application("shop").await?.versions.is_empty());
+    gitea.set_status(&commit, "tests", "success").await?;
+
+    wait_for_body(&dev, "checked").await?;
+    assert_eq!(dev.application("shop").await?.versions.len(), 1);
+    dev.mark_passed();
+    Ok(())
+}

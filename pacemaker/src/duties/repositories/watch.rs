@@ -1,0 +1,217 @@
+//! The leader's looks at repositories: for new commits, and for the checks of one that waits.
+//!
+//! Like a fetch, each is a task on a heart, so no pacemaker connects to an address that a developer has chosen.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::forge::checks::{FIRST_CHECK_WAIT, Verdict};
+use common::id::ApplicationId;
+use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
+use common::secret::Secret;
+use common::time::Span;
+use futures_util::stream;
+use host::Interval;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordLook};
+use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
+use pacemaker_core::records::users::Scope;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::{FETCH_VARIABLE, Repositories, RetryReason, Secrets};
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::nodes::task::DelegatedTask;
+
+/// The time between two polls, which use git and so do not count towards the limits of a forge's API.
+const POLL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
+/// The time between two looks at checks that are running.
+const CHECKS: Interval = Interval::new("repository_checks", Duration::from_secs(30));
+/// The time limit of a task. Whoever connects a repository waits for one or two.
+const TASK_TIMEOUT: Duration = Duration::from_secs(40);
+/// The longest pause that a forge can demand. Their limits count by the hour.
+const PAUSE_MAX: Duration = Duration::from_hours(1);
+
+/// Looks at repositories; clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct RepositoryWatches {
+    repositories: Repositories,
+    looks: Arc<Mutex<BTreeMap<ApplicationId, LastLook>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LastLook {
+    /// Before the first look, when this leader learned of the repository.
+    at: Instant,
+    /// The pause that the forge has asked for, or that follows a failure.
+    pause: Duration,
+}
+
+impl RepositoryWatches {
+    pub(crate) fn new(repositories: Repositories) -> Self {
+        Self {
+            repositories,
+            looks: Arc::default(),
+        }
+    }
+
+    async fn look(&self, id: ApplicationId) -> Duration {
+        let context = &self.repositories.context;
+        let known =
+            context.read(|state| Some((state.applied(), state.repository(id).ok()?.clone())));
+        let Some((began, repository)) = known else {
+            return Duration::ZERO;
+        };
+        let watch = &repository.watch;
+        let action = if watch.waits_for_checks {
+            ForgeAction::ReadChecks
+        } else {
+            ForgeAction::FindCommit
+        };
+        let result = self.repositories.ask_forge(id, &repository, action).await;
+        let now = context.replica.now();
+        let outcome = match (result.error, result.commit) {
+            (None, Some(commit)) if watch.waits_for_checks => {
+                let known = watch.head.as_ref().filter(|head| head.commit == commit);
+                let waited = known.map_or(Span(0), |head| now.since(head.seen));
+                Ok((commit, result.checks.verdict(waited, FIRST_CHECK_WAIT)))
+            }
+            (None, Some(commit)) => Ok((commit, Verdict::Deploy)),
+            (error, _) => Err(error.unwrap_or_default().why),
+        };
+        let usual = if outcome.is_ok() {
+            Duration::ZERO
+        } else {
+            CHECKS.get()
+        };
+        let look = RecordLook {
+            application: id,
+            began,
+            forge: result.forge,
+            outcome,
+        };
+        let has_effect = |state: &State| look.effect(state.applications().get(&id)?, now);
+        if context.read(has_effect).is_some()
+            && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
+        {
+            tracing::debug!(application = %id, %error, "could not record a look at a repository: the next one follows");
+        }
+        result
+            .retry_after
+            .map_or(usual, Duration::from_secs)
+            .min(PAUSE_MAX)
+    }
+}
+
+/// The time between two looks; none if only a webhook causes the next.
+fn interval(watch: &Watch) -> Option<Duration> {
+    match watch.head.as_ref().map(|head| &head.verdict) {
+        _ if watch.failing.is_some() => Some(POLL.get()),
+        _ if watch.is_asked => Some(Duration::ZERO),
+        Some(Verdict::Wait(_)) => Some(CHECKS.get()),
+        // A check may be repeated.
+        Some(Verdict::Failed(_) | Verdict::TimedOut(_)) => Some(POLL.get()),
+        Some(Verdict::Deploy) | None => watch.polls.then(|| POLL.get()),
+    }
+}
+
+impl Duty for RepositoryWatches {
+    type Key = ApplicationId;
+    type Task = ApplicationId;
+    /// After a change of the leader, all are due together.
+    const CONCURRENCY: usize = 4;
+
+    fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
+        let mut looks = self.looks.lock();
+        looks.retain(|id, _| state.repository(*id).is_ok());
+        let due = state.applications().iter().filter_map(|(id, application)| {
+            let repository = application
+                .repository
+                .as_ref()
+                .filter(|repository| repository.watch.is_active())?;
+            let last = looks.entry(*id).or_insert_with(|| LastLook {
+                at: Instant::now(),
+                pause: Duration::ZERO,
+            });
+            let is_due = last.at.elapsed() >= interval(&repository.watch)?.max(last.pause);
+            (is_due && !repository.wanted.contains_key(&BRANCH)).then_some((*id, *id))
+        });
+        due.collect()
+    }
+
+    async fn attempt(&self, id: &mut ApplicationId) -> AttemptOutcome {
+        let pause = self.look(*id).await;
+        self.looks.lock().insert(
+            *id,
+            LastLook {
+                at: Instant::now(),
+                pause,
+            },
+        );
+        AttemptOutcome::Done
+    }
+}
+
+impl Repositories {
+    /// Lets a heart do something at the forge of an application's repository.
+    pub(crate) async fn ask_forge(
+        &self,
+        id: ApplicationId,
+        repository: &Repository,
+        action: ForgeAction,
+    ) -> ForgeResult {
+        let reason = match timeout(TASK_TIMEOUT, self.run_forge_task(id, repository, action)).await
+        {
+            Ok(Ok(result)) => return result,
+            Ok(Err(error)) => host::error_chain(&error),
+            Err(_) => "the forge did not respond in time".to_owned(),
+        };
+        ForgeResult {
+            error: Some(FetchError::new(reason)),
+            ..ForgeResult::default()
+        }
+    }
+
+    async fn run_forge_task(
+        &self,
+        id: ApplicationId,
+        repository: &Repository,
+        action: ForgeAction,
+    ) -> Result<ForgeResult, RetryReason> {
+        let failed = |reason: &str| RetryReason::Failed(reason.to_owned());
+        let secrets = Secrets::open(&repository.secrets, &self.context);
+        let repository = FetchTask {
+            url: repository.url.clone(),
+            branch: repository.branch.clone(),
+            folder: repository.folder.clone(),
+            keys: secrets
+                .ok_or_else(|| failed("could not decrypt its keys: connect the repository again"))?
+                .keys,
+            forge: repository.watch.hook_forge,
+        };
+        let request = serde_json::to_string(&ForgeTask { repository, action })
+            .map_err(|error| failed(&error.to_string()))?;
+        let (Some(workspace), Some(application)) = self
+            .context
+            .read(|state| state.scope_names(Scope::Application(id)))
+        else {
+            return Err(RetryReason::Removing);
+        };
+        let task = DelegatedTask {
+            arguments: ["git", "forge"].map(str::to_owned).to_vec(),
+            secrets: BTreeMap::from([(FETCH_VARIABLE, Secret::new(request))]),
+            workspace,
+            application,
+            tools: Vec::new(),
+        };
+        let ended = self
+            .one_offs
+            .run_task(task, stream::empty())
+            .await?
+            .finish()
+            .await;
+        serde_json::from_slice(&ended.output)
+            .map_err(|_| failed("its task failed: a heart may have stopped, or run an older pm"))
+    }
+}
