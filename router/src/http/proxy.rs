@@ -1,4 +1,4 @@
-//! Handles one request: finds the route, chooses a backend, forwards, responds.
+//! Handles one request in four steps, which [`serve`] lists: prepare, admit, exchange, finish.
 //!
 //! A retry happens only if the request cannot have any effect twice: either nothing of it was sent, or its method is
 //! idempotent, it has no body, and no response arrived; the latter allows one repetition. Another backend is
@@ -41,6 +41,7 @@ use backends::{ChosenBackend, FailedAttempts, Purpose};
 use outgoing::OutgoingRequest;
 use prepared::PreparedRequest;
 use tunnel::Tunnel;
+use visit::Visit;
 
 /// Retries after the first attempt. Two are enough to hide one dead backend and one stale connection, or two backends
 /// that died together.
@@ -57,6 +58,7 @@ pub(crate) fn serve(
     bodies: &Rc<BodyRegistry>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ClientBody>, Infallible>> + use<> {
+    // Prepare: check the request. The router answers ACME challenges and redirects to HTTPS itself.
     let http2_bodies = (request.version() == Version::HTTP_2).then(|| Rc::clone(bodies));
     let mut record = Record::begin(&worker, &client, &request);
     let is_health_check = answer::is_health_check(request.method(), request.uri());
@@ -66,63 +68,75 @@ pub(crate) fn serve(
         Err(_) => None,
     };
     async move {
+        // Admit: apply the rules of the hostname, if it has any.
         if let (None, Ok(prepared)) = (&local_response, &mut prepared)
             && worker.with_table(|table| table.lookup_with_rules(prepared.name.as_str()).is_some())
         {
             local_response = Box::pin(admission::admit(&worker, &mut record, prepared)).await;
         }
-        if let Some(response) = local_response {
+
+        // Exchange: ask a backend, unless the router already has a response.
+        let outcome = if let Some(response) = local_response {
             record.on_local_response(response.status());
-            drop(prepared);
-            stop_reading(&record).await;
-            let response = response.map(|body| body.with_record(record));
-            return Ok(into_hyper(&worker, &client, http2_bodies, response));
-        }
-        let answer = match &mut prepared {
-            Ok(prepared) => exchange(&worker, &mut record, prepared).await,
-            Err(refusal) => Err(*refusal),
+            Outcome::Local(response)
+        } else {
+            let answer = match &mut prepared {
+                Ok(prepared) => exchange(&worker, &mut record, prepared).await,
+                Err(refusal) => Err(*refusal),
+            };
+            flush_interim_responses(&client).await;
+            answer
+                .and_then(|answer| outcome_of(answer, &record, &mut prepared))
+                .unwrap_or_else(|refusal| fail(&worker, &mut record, refusal, is_health_check))
         };
-        let bypass = &client.activity.bypass;
-        if bypass.has_output() {
-            // Interim responses must be sent before the final one, which hyper writes as soon as it has it.
-            std::future::poll_fn(|ctx| bypass.poll_flushed(ctx)).await;
-        }
-        let finalized = answer.and_then(|answer| finalize(answer, &record, &mut prepared));
+
+        // Finish: complete the response, and give it to hyper.
         let accepted = prepared.as_mut().ok();
         let visit = accepted.and_then(|prepared| prepared.visit.take());
-        let mut response = match finalized {
-            Ok((response, None)) => response,
-            Ok((mut response, Some(tunnel))) => {
-                if let Some(visit) = visit {
-                    visit.finish(&record, &mut response);
-                }
-                tunnel.spawn(worker, client, record);
-                return Ok(response.map(ClientBody::Given));
-            }
-            Err(refusal) if is_health_check && refusal.is_unrouted() => {
-                let response = answer::health(worker.is_ready());
-                record.on_local_response(response.status());
-                response
-            }
-            Err(refusal) => {
-                let refusal = match refusal {
-                    // Load balancers send health checks without a host, and should retry soon.
-                    Refusal::NoHost if !worker.has_routes() => Refusal::NoTable,
-                    refusal => refusal,
-                };
-                let limit = record.answer_limit();
-                record.refused(refusal);
-                drop(prepared);
-                stop_reading(&record).await;
-                answer::refuse(refusal, limit, record.searchable_id())
-            }
-        };
-        if let Some(visit) = visit {
-            visit.finish(&record, &mut response);
+        if matches!(outcome, Outcome::Local(_) | Outcome::Refused(..)) {
+            drop(prepared);
+            stop_reading(&record).await;
         }
-        let response = response.map(|body| body.with_record(record));
-        Ok(into_hyper(&worker, &client, http2_bodies, response))
+        let connection = (worker, client, http2_bodies);
+        Ok(finish(outcome, visit, record, connection))
     }
+}
+
+/// The result of a request, before its response is completed.
+enum Outcome {
+    /// A response from a backend or the cache, or to a health check.
+    Response(Response<ResponseBody>),
+    /// A backend's 101, and the tunnel that follows it.
+    Tunnel(Response<ResponseBody>, Tunnel),
+    /// The router's own response, from before any backend was chosen.
+    Local(Box<Response<ResponseBody>>),
+    /// An error, with the timeout of the chosen backend.
+    Refused(Refusal, Option<Duration>),
+}
+
+/// Sends interim responses before the final one, which hyper writes as soon as it has it.
+async fn flush_interim_responses(client: &Client) {
+    let bypass = &client.activity.bypass;
+    if bypass.has_output() {
+        std::future::poll_fn(|ctx| bypass.poll_flushed(ctx)).await;
+    }
+}
+
+/// Records that a request could not be forwarded. A health check without a route is for the router itself.
+fn fail(worker: &Worker, record: &mut Record, refusal: Refusal, is_health_check: bool) -> Outcome {
+    if is_health_check && refusal.is_unrouted() {
+        let response = answer::health(worker.is_ready());
+        record.on_local_response(response.status());
+        return Outcome::Response(response);
+    }
+    let refusal = match refusal {
+        // Load balancers send health checks without a host, and should retry soon.
+        Refusal::NoHost if !worker.has_routes() => Refusal::NoTable,
+        refusal => refusal,
+    };
+    let limit = record.answer_limit();
+    record.refused(refusal);
+    Outcome::Refused(refusal, limit)
 }
 
 /// Lets hyper notice that the rest of the request will not be read, so that its response says so.
@@ -132,13 +146,29 @@ async fn stop_reading(record: &Record) {
     }
 }
 
-/// Prepares a response for hyper; `record` ends with its body.
-fn into_hyper(
-    worker: &Worker,
-    client: &Client,
-    http2_bodies: Option<Rc<BodyRegistry>>,
-    mut response: Response<ResponseBody>,
+/// Applies the hostname's rules to the response, and prepares it for hyper. `record` ends with its body or tunnel.
+fn finish(
+    outcome: Outcome,
+    visit: Option<Box<Visit>>,
+    record: Record,
+    (worker, client, http2_bodies): (Rc<Worker>, Rc<Client>, Option<Rc<BodyRegistry>>),
 ) -> Response<ClientBody> {
+    let (mut response, tunnel) = match outcome {
+        Outcome::Response(response) => (response, None),
+        Outcome::Tunnel(response, tunnel) => (response, Some(tunnel)),
+        Outcome::Local(response) => (*response, None),
+        Outcome::Refused(refusal, limit) => {
+            (answer::refuse(refusal, limit, record.searchable_id()), None)
+        }
+    };
+    if let Some(visit) = visit {
+        visit.finish(&record, &mut response);
+    }
+    if let Some(tunnel) = tunnel {
+        tunnel.spawn(worker, client, record);
+        return response.map(ClientBody::Given);
+    }
+    let mut response = response.map(|body| body.with_record(record));
     client.activity.bypass.set_may_be_tunnel(false);
     if worker.is_closing.get() && http2_bodies.is_none() {
         let close = HeaderValue::from_static("close");
@@ -150,18 +180,13 @@ fn into_hyper(
     })
 }
 
-/// The response to a client, and the tunnel that follows a 101.
-type FinalResponse = (Response<ResponseBody>, Option<Tunnel>);
-
-fn finalize(
+/// Turns the result of an exchange into a response for the client, or into a tunnel.
+fn outcome_of(
     answer: ResponseSource,
     record: &Record,
     prepared: &mut Result<PreparedRequest, Refusal>,
-) -> Result<FinalResponse, Refusal> {
-    let prepared = match prepared {
-        Ok(prepared) => prepared,
-        Err(refusal) => return Err(*refusal),
-    };
+) -> Result<Outcome, Refusal> {
+    let prepared = prepared.as_mut().map_err(|refusal| *refusal)?;
     let mut response = match (answer, prepared.upgrade.take()) {
         (ResponseSource::Backend(answer, _), Some(client_side))
             if answer.response.status() == StatusCode::SWITCHING_PROTOCOLS =>
@@ -170,7 +195,7 @@ fn finalize(
                 return Err(Refusal::BackendProtocol);
             }
             let (response, tunnel) = tunnel::accept(answer, client_side)?;
-            return Ok((response, Some(tunnel)));
+            return Ok(Outcome::Tunnel(response, tunnel));
         }
         (ResponseSource::Backend(answer, copy), _) => {
             let idle_limit = record.timeouts().idle.map(Span::duration);
@@ -182,7 +207,7 @@ fn finalize(
         let headers = response.headers_mut().entry(STRICT_TRANSPORT_SECURITY);
         headers.or_insert_with(|| hsts.clone());
     }
-    Ok((response, None))
+    Ok(Outcome::Response(response))
 }
 
 /// The source of the response to a forwarded request.
