@@ -203,7 +203,9 @@ fn outcome_of(
         }
         (ResponseSource::Cache(response), _) => response.map(ResponseBody::text),
     };
-    if let Some(hsts) = record.hsts().filter(|_| prepared.is_secure) {
+    if prepared.is_secure
+        && let Some(hsts) = record.hsts()
+    {
         let headers = response.headers_mut().entry(STRICT_TRANSPORT_SECURITY);
         headers.or_insert_with(|| hsts.clone());
     }
@@ -369,9 +371,10 @@ async fn send(
 fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> Attempt {
     tracing::debug!(instance = backend.instance.0, address = %backend.address, "a backend vanished during a request");
     failed.exclude(backend);
-    match std::mem::replace(&mut failed.was_sent, true) {
-        false => Attempt::Retry(Refusal::BackendUnreachable),
-        true => Attempt::Final(Refusal::BackendUnreachable),
+    if std::mem::replace(&mut failed.was_sent, true) {
+        Attempt::Final(Refusal::BackendUnreachable)
+    } else {
+        Attempt::Retry(Refusal::BackendUnreachable)
     }
 }
 

@@ -276,13 +276,17 @@ fn login_url(
     visit: &mut Visit,
 ) -> Option<String> {
     let (visitor, outgoing) = (&mut visit.visitor, &prepared.outgoing);
-    guard
-        .login
-        .filter(|_| visitor.wants_html && outgoing.method == Method::GET)?;
+    if guard.login.is_none() || !visitor.wants_html || outgoing.method != Method::GET {
+        return None;
+    }
     let hostname = worker.with_table(|table| table.api.clone())?;
     // The console accepts passwords only over HTTPS, except on the visitor's own machine.
     let needs_https = !prepared.is_secure && !hostname.ends_with(".localhost");
-    let secure = own::secure_origin(worker, prepared, &hostname).filter(|_| needs_https);
+    let secure = if needs_https {
+        own::secure_origin(worker, prepared, &hostname)
+    } else {
+        None
+    };
     let console = secure.unwrap_or_else(|| visitor.origin_at(&hostname));
     let secret = format!("{:016x}{:016x}", seed(), seed());
     Some(console + &login::begin(guard, visitor, outgoing.uri.to_string(), &secret)?)

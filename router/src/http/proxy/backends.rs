@@ -138,12 +138,8 @@ async fn hold(
         let changed = worker.table_changed.notified();
         match try_choose(worker, record, request, failed) {
             Selection::Chosen(backend, in_flight) => {
-                return Ok(ChosenBackend::new(
-                    record,
-                    backend,
-                    in_flight,
-                    Instant::now(),
-                ));
+                let at = Instant::now();
+                return Ok(ChosenBackend::new(record, backend, in_flight, at));
             }
             Selection::None(refusal) => return Err(refusal),
             Selection::Hold => {}
@@ -187,10 +183,12 @@ fn find(
     failed: &FailedAttempts,
 ) -> Selection {
     let Some(route) = table.lookup(request.name.as_str()) else {
-        return Selection::None(match worker.is_removed() {
-            true => Refusal::Removed,
-            false if worker.is_complete(table) => Refusal::NoRoute,
-            false => Refusal::NoTable,
+        return Selection::None(if worker.is_removed() {
+            Refusal::Removed
+        } else if worker.is_complete(table) {
+            Refusal::NoRoute
+        } else {
+            Refusal::NoTable
         });
     };
     let visit = request.visit.as_deref();
@@ -224,9 +222,10 @@ fn find(
         None if route.hold && route.backends.is_empty() => Selection::Hold,
         None => {
             record.set_statistics(&route.statistics);
-            Selection::None(match route.is_data_missing {
-                true => Refusal::DataMissing,
-                false => Refusal::NoBackend,
+            Selection::None(if route.is_data_missing {
+                Refusal::DataMissing
+            } else {
+                Refusal::NoBackend
             })
         }
     }

@@ -157,9 +157,10 @@ impl OutgoingRequest {
         if let Some(upload) = &self.upload {
             upload.limit.set(Some(limit));
         }
-        (self.declared_length() <= limit)
-            .then_some(())
-            .ok_or(Refusal::BodyTooLarge)
+        if self.declared_length() > limit {
+            return Err(Refusal::BodyTooLarge);
+        }
+        Ok(())
     }
 
     /// Returns the request to send; keeps what a repetition needs.

@@ -42,15 +42,11 @@ fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<Res
     }
     let keyring = worker.shared.tls.current();
     let thumbprint = keyring.thumbprint.as_deref();
-    let answer = match (
-        CHECK_PATH.strip_prefix(CHALLENGE) == Some(token),
-        thumbprint,
-    ) {
-        (true, known) => {
-            let cluster = worker.shared.tables.cluster();
-            format!("{cluster} {}", known.unwrap_or_default())
-        }
-        (false, known) => format!("{token}.{}", known?),
+    let answer = if CHECK_PATH.strip_prefix(CHALLENGE) == Some(token) {
+        let cluster = worker.shared.tables.cluster();
+        format!("{cluster} {}", thumbprint.unwrap_or_default())
+    } else {
+        format!("{token}.{}", thumbprint?)
     };
     worker
         .with_table(|table| table.has(prepared.name.as_str()))
@@ -104,12 +100,13 @@ pub(super) fn secure_origin(
 
 /// The URL of the request at another origin.
 pub(super) fn location(origin: String, prepared: &PreparedRequest) -> Option<HeaderValue> {
-    let mut location = origin.into_bytes();
     let target = prepared.outgoing.target();
+    if !target.starts_with(b"/") {
+        return None;
+    }
+    let mut location = origin.into_bytes();
     location.extend_from_slice(target);
-    HeaderValue::from_bytes(&location)
-        .ok()
-        .filter(|_| target.starts_with(b"/"))
+    HeaderValue::from_bytes(&location).ok()
 }
 
 pub(super) fn text(status: StatusCode, text: String) -> Response<ResponseBody> {

@@ -42,9 +42,11 @@ impl PreparedRequest {
         record: &mut Record,
         mut request: Request<Incoming>,
     ) -> Result<Self, Refusal> {
-        let upgrade = headers::upgrade(request.headers())
-            .filter(|_| request.version() == Version::HTTP_11)
-            .map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
+        let upgrade = match request.version() {
+            Version::HTTP_11 => headers::upgrade(request.headers()),
+            _ => None,
+        };
+        let upgrade = upgrade.map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
         let bypass = &client.activity.bypass;
         bypass.set_framing(body_framing(request.body()));
         bypass.set_may_be_tunnel(upgrade.is_some());

@@ -67,7 +67,9 @@ impl Visit {
         &mut self,
         host: &'a Arc<CompiledRoute>,
     ) -> &'a Arc<CompiledRoute> {
-        if let Some(weighted) = host.weighted.as_ref().filter(|_| self.bucket == u64::MAX) {
+        if self.bucket == u64::MAX
+            && let Some(weighted) = &host.weighted
+        {
             self.bucket = weights::bucket(weighted.version, &mut self.visitor, self.random);
         }
         host.for_bucket(self.bucket)
@@ -111,10 +113,8 @@ impl Visit {
         }
         let headers = response.headers_mut();
         headers.extend(self.headers);
-        if let Some(hsts) = route
-            .hsts
-            .as_ref()
-            .filter(|_| self.visitor.arrival.is_secure)
+        if self.visitor.arrival.is_secure
+            && let Some(hsts) = &route.hsts
         {
             headers
                 .entry(STRICT_TRANSPORT_SECURITY)
@@ -144,15 +144,17 @@ impl Visit {
         response: &mut Response<ResponseBody>,
     ) {
         let address = self.visitor.arrival.address;
-        let maintenance = maintenance::blocking(&rules.spec.restrictions, address)
-            .filter(|_| refusal == Refusal::Maintenance);
+        let maintenance = match refusal {
+            Refusal::Maintenance => maintenance::blocking(&rules.spec.restrictions, address),
+            _ => None,
+        };
         let wait = match refusal {
             Refusal::RateLimited => {
                 let name = self.limited_name.as_deref().unwrap_or_default();
                 Some(rules.limiter.wait(address, name, Instant::now()) + Duration::from_secs(1))
             }
             Refusal::QueueFull => Some(Duration::from_secs(1)),
-            _ => maintenance.map(|one| one.retry_after.duration()),
+            _ => maintenance.map(|maintenance| maintenance.retry_after.duration()),
         };
         self.headers
             .extend(wait.map(|wait| (RETRY_AFTER, HeaderValue::from(wait.as_secs()))));
@@ -160,9 +162,9 @@ impl Visit {
             .spec
             .pages
             .iter()
-            .find(|one| refusal.status() == one.status);
+            .find(|page| refusal.status() == page.status);
         let digest = maintenance
-            .and_then(|one| one.page.as_ref())
+            .and_then(|maintenance| maintenance.page.as_ref())
             .or_else(|| Some(&status_page?.page));
         if let Some(page) = digest.and_then(|digest| rules.pages.get(digest)) {
             *response.body_mut() = ResponseBody::text(page.clone());
@@ -214,6 +216,6 @@ pub(super) fn recheck(
         route
             .backends
             .iter()
-            .position(|one| one.instance == instance)
+            .position(|backend| backend.instance == instance)
     }))
 }
