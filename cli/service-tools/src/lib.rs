@@ -225,11 +225,10 @@ fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolE
             let error = failed(format!(
                 "there is no service with that name: choose one of {names}"
             ));
-            let is_file = wanted.is_some_and(|wanted| wanted.as_str().contains('.'));
-            Err(match is_file {
-                true => error.next("to use a file, redirect it with `<` or `>`"),
-                false => error,
-            })
+            if wanted.is_some_and(|wanted| wanted.as_str().contains('.')) {
+                return Err(error.next("to use a file, redirect it with `<` or `>`"));
+            }
+            Err(error)
         }
     }
 }

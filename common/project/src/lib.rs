@@ -149,12 +149,12 @@ impl Source<'_> {
             || self
                 .runtimes
                 .iter()
-                .any(|one| one.plugin == IMAGE && one.version == ability.version())
+                .any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
     }
 
     /// True if the cluster supports `directory` and `static`, which came with images, or if it is unknown.
     fn is_recent_cluster(&self) -> bool {
-        self.runtimes.is_empty() || self.runtimes.iter().any(|one| one.plugin == IMAGE)
+        self.runtimes.is_empty() || self.runtimes.iter().any(|runtime| runtime.plugin == IMAGE)
     }
 
     /// True if a program with a fixed port gets its own network.

@@ -130,12 +130,12 @@ impl MainLoop {
         /// The longest sleep if nothing is due, long enough to cost nothing.
         const SLEEP_MAX: Span = Span::seconds(60);
         let now = self.clock.now();
-        let may_begin_housekeeping =
-            !self.housekeeping.is_running && self.assignments.borrow().is_some();
+        let Housekeeping { due, is_running } = self.housekeeping;
+        let may_begin_housekeeping = !is_running && self.assignments.borrow().is_some();
         let deadlines = [
             self.local.next_deadline(now),
             self.fence.deadline(self.contact.last_contact()),
-            self.housekeeping.due.filter(|_| may_begin_housekeeping),
+            if may_begin_housekeeping { due } else { None },
         ];
         let next = deadlines.into_iter().flatten().min();
         let span = next.map_or(SLEEP_MAX, |next| next.since(now).min(SLEEP_MAX));

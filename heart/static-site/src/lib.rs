@@ -369,7 +369,7 @@ impl Pages {
         if !authorizes(&names) {
             return response::challenge();
         }
-        if let Some(php) = self.php.as_ref().filter(|_| !is_unclear) {
+        if !is_unclear && let Some(php) = &self.php {
             let script = php::choose(&self.files.borrow(), path, &names);
             if let Some(script) = script {
                 // `/admin.php/x` has another path, but is answered by the same script.

@@ -43,8 +43,9 @@ pub fn plan(state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Action>
 #[must_use]
 pub fn next_deadline(state: &State, reports: &NodeReports, now: Timestamp) -> Option<Timestamp> {
     let applications = state.applications.values();
-    silence_deadlines(state, reports)
-        .chain(applications.flat_map(|one| deadlines_of(state, one, reports.elected)))
+    applications
+        .flat_map(|application| deadlines_of(state, application, reports.elected))
+        .chain(silence_deadlines(state, reports))
         .filter(|deadline| *deadline > now)
         .min()
 }
@@ -172,7 +173,7 @@ impl Planner {
             None => {
                 self.due = state.applications.keys().copied().collect();
                 let instances = state.instances.values();
-                let unreachable = instances.filter(|one| one.seen.unreachable.is_some());
+                let unreachable = instances.filter(|instance| instance.seen.unreachable.is_some());
                 self.unreachable = unreachable.map(|instance| instance.id).collect();
                 for node in state.nodes.keys() {
                     self.news.insert(*node);
@@ -205,10 +206,8 @@ impl Planner {
             let Some(instance) = state.instances.get(id) else {
                 return false;
             };
-            let (known, reported) = (
-                &instance.seen.unreachable,
-                reach.unreachability(state, instance),
-            );
+            let known = &instance.seen.unreachable;
+            let reported = reach.unreachability(state, instance);
             if *known != reported {
                 self.news.insert(instance.node);
             }

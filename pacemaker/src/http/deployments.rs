@@ -118,10 +118,8 @@ async fn deploy(
     key: Key,
     mut submission: Submission,
 ) -> ApiResult<JobStarted> {
-    let (mut plan, confirms) = (
-        std::mem::take(&mut submission.plan),
-        submission.confirms.take(),
-    );
+    let mut plan = std::mem::take(&mut submission.plan);
+    let confirms = submission.confirms.take();
     let request = submission.complete(api).await?;
     let (workspace, name) = (&request.workspace, &request.checked.spec.application);
     api.catch_up().await;
@@ -251,11 +249,11 @@ pub(crate) fn may_deploy(
 pub(super) fn cron_key(is_seed: bool) -> ApiResult<Secret> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| Failure::internal("making a key", &error))?;
-    let digits = bytes.iter().map(|byte| match is_seed {
-        true => format!("{byte:02X}"),
-        false => format!("{byte:02x}"),
-    });
-    Ok(Secret::new(digits.collect()))
+    let mut digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    if is_seed {
+        digits.make_ascii_uppercase();
+    }
+    Ok(Secret::new(digits))
 }
 
 /// The answer to a command that started a job.

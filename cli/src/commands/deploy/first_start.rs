@@ -136,10 +136,10 @@ pub(super) async fn logs(connection: &Connection, view: &ApplicationView) -> Str
     let types = view
         .versions
         .iter()
-        .filter(|one| one.is_current)
-        .flat_map(|one| &one.instance_types);
+        .filter(|version| version.is_current)
+        .flat_map(|version| &version.instance_types);
     let mut text = String::new();
-    for instance in types.filter_map(|one| one.instances.first()) {
+    for instance in types.filter_map(|spec| spec.instances.first()) {
         let chunk =
             connection
                 .client

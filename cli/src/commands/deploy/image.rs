@@ -60,8 +60,8 @@ pub(super) async fn run(
     let types = current
         .into_iter()
         .flat_map(|version| &version.instance_types);
-    let matching = types.clone().find(|one| {
-        one.image
+    let matching = types.clone().find(|spec| {
+        spec.image
             .as_deref()
             .is_some_and(|image| repository(image) == repository(reference))
     });
@@ -79,15 +79,15 @@ pub(super) async fn run(
         confirm::ask(&warning, name.as_str(), &action, &next)?;
     }
     let has_image = types
-        .filter_map(|one| one.image.as_ref())
+        .filter_map(|spec| spec.image.as_ref())
         .any(|image| image.contains("sha256:"));
-    if let Some(before) = before.as_ref().filter(|_| has_image) {
+    if has_image && let Some(before) = &before {
         match update(&connection, reference, arguments, before).await {
             // An older cluster can only replace the whole manifest.
             Err(error)
                 if (error.code == ProblemCode::PathNotFound
                     || error.code == ProblemCode::ReleaseNotInForce)
-                    && matching.is_none_or(|one| !one.interpolates) => {}
+                    && matching.is_none_or(|spec| !spec.interpolates) => {}
             result => return result,
         }
     }

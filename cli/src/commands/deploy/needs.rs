@@ -46,7 +46,9 @@ pub(super) async fn existing(
         return Ok((Existing::default(), false));
     }
     let all = connection.get(&workspaces::LIST, (), action).await?;
-    let own = all.iter().find(|one| one.stub == connection.workspace);
+    let own = all
+        .iter()
+        .find(|workspace| workspace.stub == connection.workspace);
     let mut existing = Existing {
         kept: view.filter(has_run).map(|view| view.keep.clone()),
         ..Existing::default()
@@ -104,18 +106,18 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
     let releases = view
         .versions
         .iter()
-        .filter(|one| Some(one.number) == release);
-    for one in releases.flat_map(|release| &release.instance_types) {
+        .filter(|version| Some(version.number) == release);
+    for spec in releases.flat_map(|release| &release.instance_types) {
         let existing_type = ExistingType {
-            is_public: one.is_public,
-            port: one.port,
-            shares_variables: one.interpolates && !one.has_environment,
+            is_public: spec.is_public,
+            port: spec.port,
+            shares_variables: spec.interpolates && !spec.has_environment,
         };
-        existing.types.insert(one.name.to_string(), existing_type);
+        existing.types.insert(spec.name.to_string(), existing_type);
         let is_kept = |path: &&String| view.keep.iter().any(|kept| kept.path() == Path::new(path));
         existing
             .volumes
-            .extend(one.volumes.iter().filter(|path| !is_kept(path)).cloned());
+            .extend(spec.volumes.iter().filter(|path| !is_kept(path)).cloned());
     }
     for SettingView {
         name,
@@ -132,9 +134,11 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
         existing
             .service_variables
             .extend(pending.map(|_| name.to_string()));
-        if let Some(service) =
-            pending.filter(|own| view.services.iter().all(|one| one.name.as_str() != *own))
-        {
+        if let Some(service) = pending.filter(|own| {
+            view.services
+                .iter()
+                .all(|service| service.name.as_str() != *own)
+        }) {
             let plugins = [POSTGRES, MYSQL, MONGODB, REDIS].into_iter();
             for plugin in plugins
                 .filter(|plugin| default_variables(plugin).any(|usual| usual == name.as_str()))
@@ -159,11 +163,11 @@ pub(super) fn services(
     let used = view
         .services
         .iter()
-        .filter(|one| one.is_used || view.current.is_none());
-    used.map(|one| {
-        let plugin = one.kind.as_ref().unwrap_or(&one.plugin).as_str();
+        .filter(|service| service.is_used || view.current.is_none());
+    used.map(|service| {
+        let plugin = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
         let plugin = service::server(plugin).map_or(plugin, |server| server.shared);
-        (plugin.to_owned(), one.name.to_string())
+        (plugin.to_owned(), service.name.to_string())
     })
 }
 

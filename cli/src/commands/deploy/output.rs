@@ -66,10 +66,10 @@ pub(super) fn human(deployed: &DeployOutput) -> String {
             "Nothing has changed: release {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
         );
     }
-    if job.is_none() {
+    let Some(job) = job else {
         return format!("Nothing has changed: release {version} has the same files.");
-    }
-    if let Some(job) = job.filter(|_| !deployed.is_finished) {
+    };
+    if !deployed.is_finished {
         return format!(
             "Job {job} is deploying release {version} of `{application}`; `pm job follow {job}` shows its progress."
         );

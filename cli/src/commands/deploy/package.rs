@@ -126,9 +126,7 @@ impl Package {
         progress.clear();
         Ok(())
     }
-}
 
-impl Package {
     /// Returns true if sending the changes was enough. After any failure, the whole package is sent.
     async fn upload_changes(&self, connection: &Connection, name: &ApplicationName) -> bool {
         let client = &connection.client;
@@ -158,7 +156,7 @@ fn seeds(contents: &Contents, directories: BTreeSet<String>) -> io::Result<Seeds
 fn mounted_paths(spec: &VersionSpec) -> Vec<PathBuf> {
     let paths = spec.images().flat_map(|image| {
         let files = image.files.iter();
-        files.filter(|(target, _)| image.volumes.iter().all(|one| one.path != **target))
+        files.filter(|(target, _)| image.volumes.iter().all(|volume| volume.path != **target))
     });
     paths.map(|(_, source)| PathBuf::from(source)).collect()
 }
@@ -173,14 +171,11 @@ fn list(source: &Path, mounted: Option<Vec<PathBuf>>) -> Result<Contents, PackEr
     while let Some(path) = pending.pop() {
         // Packing reports what cannot be read.
         let inside = source.join(&path);
-        let entries = inside.read_dir().ok().filter(|_| !inside.is_symlink());
-        pending.extend(
-            entries
-                .into_iter()
-                .flatten()
-                .flatten()
-                .map(|entry| path.join(entry.file_name())),
-        );
+        if !inside.is_symlink()
+            && let Ok(entries) = inside.read_dir()
+        {
+            pending.extend(entries.flatten().map(|entry| path.join(entry.file_name())));
+        }
         needed.insert(path);
     }
     Contents::from_project(source, &needed)
@@ -205,7 +200,7 @@ fn check_mounted(contents: &Contents, mounted: &[PathBuf], action: &str) -> Comm
 fn forbidden_notices(directory: &Path, spec: &VersionSpec) -> Vec<String> {
     let types = spec.instance_types.iter();
     let roots: BTreeSet<&str> = types
-        .filter_map(|one| match &one.runtime.program {
+        .filter_map(|spec| match &spec.runtime.program {
             Program::Static { document_root } => Some(document_root.as_str()),
             _ => None,
         })

@@ -42,10 +42,8 @@ impl Plan {
         deployment: &Deployment,
         manifest: Manifest,
     ) -> CommandResult<Self> {
-        let (arguments, name) = (
-            &deployment.arguments,
-            manifest.checked.spec.application.clone(),
-        );
+        let arguments = &deployment.arguments;
+        let name = manifest.checked.spec.application.clone();
         let directory = &arguments.directory;
         let label = deployment
             .label

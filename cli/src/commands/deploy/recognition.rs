@@ -110,7 +110,7 @@ pub(super) async fn fit_runtimes(
                 ..toolchains
             }),
             approach,
-            existing: Some(existing).filter(|_| is_planned),
+            existing: is_planned.then_some(existing),
             compose: ComposeOptions {
                 existing: Some(existing),
                 follows_settings: support == ClusterSupport::Current,
@@ -177,19 +177,19 @@ async fn start_command(connection: &Connection, name: &ApplicationName) -> Optio
 
 /// The way in which an application has been built so far.
 fn approach_of(application: Option<&ApplicationView>) -> Approach {
-    let used = application.and_then(|one| {
-        one.versions
+    let used = application.and_then(|view| {
+        view.versions
             .iter()
-            .find(|version| Some(version.number) == one.current.or(one.previous))
+            .find(|version| Some(version.number) == view.current.or(view.previous))
     });
     let Some(types) = used.map(|version| &version.instance_types) else {
         return Approach::Best;
     };
-    if types.iter().any(|one| one.interpolates) {
+    if types.iter().any(|spec| spec.interpolates) {
         Approach::Compose
-    } else if types.iter().any(|one| one.image.is_some()) {
+    } else if types.iter().any(|spec| spec.image.is_some()) {
         Approach::Dockerfile
-    } else if types.iter().any(|one| one.port.is_some()) {
+    } else if types.iter().any(|spec| spec.port.is_some()) {
         Approach::LanguageWithPort
     } else {
         Approach::Language

@@ -95,7 +95,11 @@ impl Start<'_> {
                 suggested_services: Vec::new(),
                 unless_unchanged: false,
                 // The second release already supports revisions.
-                revision: request.revision.clone().filter(|_| needs_v3),
+                revision: if needs_v3 {
+                    request.revision.clone()
+                } else {
+                    None
+                },
                 ..request.clone()
             };
             return Box::pin(self.send(&older)).await;
@@ -147,7 +151,7 @@ impl Start<'_> {
         let name = Some(self.plan.application().as_str());
         let known = client.applications(Some(workspace), name).await;
         let known = known.map_err(self.connection.failed(&self.plan.action))?;
-        let mut versions = known.into_iter().flat_map(|one| one.versions);
+        let mut versions = known.into_iter().flat_map(|view| view.versions);
         let current = versions.find(|version| version.is_current);
         let Some(revision) = current.and_then(|version| version.revision) else {
             return Ok(());

@@ -49,7 +49,7 @@ impl Specification {
                 .specification;
             let process = ProcessRecord::read(&run_directory)
                 .ok()?
-                .filter(|one| one.application.is_alive())?;
+                .filter(|record| record.application.is_alive())?;
             let sandbox = instance_spec.sandbox.map(|sandbox| Sandbox {
                 beside: Some(process.application),
                 ..sandbox

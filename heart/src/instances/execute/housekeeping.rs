@@ -84,9 +84,10 @@ impl Executor {
 /// The directories of deleted services, except those that are in use, and names that would lead to another directory.
 fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> {
     let instances = assignment.instances.iter();
-    let instances = instances.map(|one| (one.subject.application_id, &one.directories));
+    let instances =
+        instances.map(|instance| (instance.subject.application_id, &instance.directories));
     let builds = assignment.builds.iter();
-    let builds = builds.map(|one| (one.subject.application_id, &one.directories));
+    let builds = builds.map(|build| (build.subject.application_id, &build.directories));
     let used: Vec<(ApplicationId, &Vec<String>)> = instances.chain(builds).collect();
     let is_used = |application: ApplicationId, name: &String| {
         let mut used = used.iter();

@@ -84,7 +84,9 @@ impl KeepSetup<'_> {
             {
                 continue;
             }
-            if let Some(process) = ProcessRecord::read(&writer.run()).map_err(|one| disk(&one))? {
+            if let Some(process) =
+                ProcessRecord::read(&writer.run()).map_err(|error| disk(&error))?
+            {
                 self.unless_cancelled(runs::wait(&process.shim)).await?;
             }
             let step = if done.is_empty() { "first" } else { "collect" };
@@ -118,10 +120,8 @@ impl KeepSetup<'_> {
     /// Puts what earlier instances wrote to newly kept paths into [`EARLIER_FILES`]; none if they wrote nothing.
     async fn stage_earlier_files(&self) -> Result<Option<Recovery>, Failure> {
         let (directories, keep) = (self.heart.directories.clone(), self.keep.clone());
-        let (application, store) = (
-            self.subject.application_id,
-            self.data().join(&keep.directory),
-        );
+        let application = self.subject.application_id;
+        let store = self.data().join(&keep.directory);
         let user = self.heart.owner(self.home, self.subject)?;
         blocking(move || {
             let writers = FileWriter::list(&directories, application, &keep.writers)?;

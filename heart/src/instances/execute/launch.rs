@@ -76,7 +76,7 @@ impl OneOff {
 impl Launch {
     /// True if this runs `pm` itself, as a task that the leader delegated.
     fn is_delegated(&self) -> bool {
-        self.one_off.as_ref().is_some_and(|one| one.is_delegated)
+        matches!(&self.one_off, Some(one_off) if one_off.is_delegated)
     }
 
     /// True if this runs the client of a service.
@@ -86,11 +86,11 @@ impl Launch {
 
     /// The directory below the package in which the process starts. `pm` itself always starts at the top.
     fn directory(&self) -> Option<&str> {
-        let is_own = match &self.one_off {
-            Some(one_off) => !one_off.is_delegated && !one_off.is_client(),
-            None => matches!(self.assigned.runtime.program, Program::Command { .. }),
-        };
-        self.assigned.directory.as_deref().filter(|_| is_own)
+        match &self.one_off {
+            Some(one_off) if one_off.is_delegated || one_off.is_client() => None,
+            None if !matches!(self.assigned.runtime.program, Program::Command { .. }) => None,
+            Some(_) | None => self.assigned.directory.as_deref(),
+        }
     }
 
     const fn priority(&self) -> Priority {
@@ -113,8 +113,12 @@ impl Launch {
     /// The mounts of the application's directories on shared storage.
     fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
         let directories = &self.assigned.shared_directories;
-        let client_mounts =
-            shared_directories::client_mounts(directories).filter(|_| self.is_client());
+        let for_client = if self.is_client() {
+            &directories[..]
+        } else {
+            &[]
+        };
+        let client_mounts = shared_directories::client_mounts(for_client);
         shared_directories::mounts(directories).chain(client_mounts)
     }
 
@@ -234,16 +238,11 @@ impl Shared {
         let run_directory = prepared.directory.run();
         let mut specification = prepared.process(assigned);
         specification.directory.extend(subdirectory);
-        let image = assigned
-            .runtime
-            .image()
-            .filter(|_| launch.one_off.is_none());
-        if let Some((image, root)) = image.zip(
-            specification
-                .sandbox
-                .as_mut()
-                .and_then(|one| one.image.as_mut()),
-        ) {
+        if launch.one_off.is_none()
+            && let Some(image) = assigned.runtime.image()
+            && let Some(sandbox) = &mut specification.sandbox
+            && let Some(root) = &mut sandbox.image
+        {
             root.is_init = !image.has_init;
         }
         specification.streams = launch.one_off.map(|one_off| one_off.streams);
@@ -291,8 +290,10 @@ impl Shared {
             .chain(launch.shared_mounts())
             .chain(self.toolchain_mounts(Some(&assigned.runtime)));
         let mut limits = self.planner.limits(assigned.limits);
-        // A backup copies databases to `/tmp`.
-        limits.disk = limits.disk.filter(|_| !launch.is_client());
+        if launch.is_client() {
+            // A backup copies databases to `/tmp`.
+            limits.disk = None;
+        }
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
@@ -332,10 +333,9 @@ impl Shared {
                 .directories
                 .iter()
                 .any(|name| service_of_directory(name) == VOLUMES);
-            if let Some(sandbox) = prepared
-                .sandbox
-                .as_mut()
-                .filter(|sandbox| has_volumes && sandbox.user.is_some())
+            if has_volumes
+                && let Some(sandbox) = &mut prepared.sandbox
+                && sandbox.user.is_some()
             {
                 sandbox.users = Some(UserRange::of(assigned.subject.application_id, sandbox.user));
             }
@@ -426,14 +426,13 @@ impl Shared {
         directory: &WorkDirectory,
     ) -> Result<Option<KeptMounts>, Failure> {
         let assigned = &launch.assigned;
-        let Some(keep) = assigned
-            .keep
-            .as_ref()
-            .filter(|_| assigned.runtime.image().is_none())
-        else {
+        let Some(keep) = &assigned.keep else {
             return Ok(None);
         };
-        if launch.is_delegated() || launch.one_off.as_ref().is_some_and(OneOff::is_client) {
+        if assigned.runtime.image().is_some() {
+            return Ok(None);
+        }
+        if launch.is_delegated() || launch.is_client() {
             let data = self.directories.data(assigned.subject.application_id);
             let (instances, store) = (self.directories.instances(), data.join(&keep.directory));
             keep::blocking(move || keep::save_replaced_of_all(&instances, &store)).await?;

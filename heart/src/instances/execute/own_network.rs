@@ -83,10 +83,8 @@ impl Shared {
     /// Waits until the boundary is on disk. It arrives together with the first confined process.
     async fn wait_for_boundary(&self) -> io::Result<()> {
         let file = CachedFile::<Boundary>::new(self.directories.boundary());
-        let (deadline, mut ticker) = (
-            Instant::now() + BOUNDARY_TIMEOUT,
-            host::ticker(PEER_POLL_INTERVAL),
-        );
+        let deadline = Instant::now() + BOUNDARY_TIMEOUT;
+        let mut ticker = host::ticker(PEER_POLL_INTERVAL);
         while file.get().is_none() {
             if ticker.tick().await > deadline {
                 return Err(io::Error::other(
@@ -162,10 +160,8 @@ impl Shared {
         network: &AssignedNetwork,
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
-        let (deadline, mut ticker) = (
-            Instant::now() + AFTER_TIMEOUT,
-            tokio::time::interval(PEER_POLL_INTERVAL),
-        );
+        let deadline = Instant::now() + AFTER_TIMEOUT;
+        let mut ticker = tokio::time::interval(PEER_POLL_INTERVAL);
         while cancelled.run_until_cancelled(ticker.tick()).await.is_some() {
             let text = tokio::fs::read(self.directories.peers_of(instance))
                 .await

@@ -127,10 +127,8 @@ fn start(
     specification: &Specification,
     namespaces: &Namespaces,
 ) -> io::Result<(ProcessRecord, OwnedFd)> {
-    let (sandbox, streams) = (
-        specification.sandbox.as_ref(),
-        specification.streams.as_ref(),
-    );
+    let sandbox = specification.sandbox.as_ref();
+    let streams = specification.streams.as_ref();
     let shim = ProcessIdentity::current()?;
     let (output, application_output) = pipe_with(PipeFlags::CLOEXEC)?;
     let output_pipe = rustix::fs::fstat(&output)?.st_ino;
@@ -165,11 +163,10 @@ fn start(
         rustix::process::waitpid(Some(child), WaitOptions::empty()).ok();
         Err(error)
     };
-    let guard = namespaces
-        .init
-        .as_ref()
-        .filter(|_| sandbox.is_some_and(Sandbox::runs_init));
-    if let Some(Err(error)) = guard.map(|init| init.guard(child)) {
+    if sandbox.is_some_and(Sandbox::runs_init)
+        && let Some(init) = &namespaces.init
+        && let Err(error) = init.guard(child)
+    {
         return failed(error);
     }
     let mut reason = String::new();

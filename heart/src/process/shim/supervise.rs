@@ -244,8 +244,10 @@ impl<'a> Supervision<'a> {
         let signals = PollFd::new(&self.signals, PollFlags::IN);
         let lease = self.lease.as_ref();
         let lease = lease.map(|lease| PollFd::new(lease, PollFlags::IN));
-        let output = self.output.as_ref().filter(|_| self.disk_retry.is_none());
-        let output = output.map(|output| PollFd::new(output, PollFlags::IN));
+        let output = match &self.output {
+            Some(output) if self.disk_retry.is_none() => Some(PollFd::new(output, PollFlags::IN)),
+            Some(_) | None => None,
+        };
         let polls_output = output.is_some();
         // Missing descriptors are replaced by one that is polled anyway.
         let mut events = [

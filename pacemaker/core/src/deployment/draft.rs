@@ -41,10 +41,8 @@ impl<'a> Draft<'a> {
         request: &'a DeploymentRequest,
         surroundings: Surroundings<'a>,
     ) -> Result<Self, Rejection> {
-        let (workspace, name) = (
-            state.find_workspace(&request.workspace)?.id,
-            &request.checked.spec.application,
-        );
+        let workspace = state.find_workspace(&request.workspace)?.id;
+        let name = &request.checked.spec.application;
         let application = state.application_by_name(workspace, name).cloned();
         let application = application
             .unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));

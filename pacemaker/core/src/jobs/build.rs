@@ -96,7 +96,7 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     let nodes = state.instance_nodes(None).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         let knows_release =
-            report.is_some_and(|one| one.report.protocol.supports(Feature::ReleaseCommands));
+            report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
         knows_release && suits(&node.node.description, spec)
     });
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
@@ -125,7 +125,7 @@ fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     let nodes = state.builder_nodes(&version.spec).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         application.serves.is_none()
-            || report.is_some_and(|one| one.report.protocol.supports(Feature::MongoDb))
+            || report.is_some_and(|heart| heart.report.protocol.supports(Feature::MongoDb))
     });
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);

@@ -129,7 +129,9 @@ impl Transition<'_> {
             application.switch = None;
             application.exclusive_owner = application.current;
             application.page_check = None;
-            if let Some(undo) = undo.filter(|_| application.current != Some(number)) {
+            if application.current != Some(number)
+                && let Some(undo) = undo
+            {
                 application.undo_definition(*undo);
             }
         }
@@ -138,7 +140,7 @@ impl Transition<'_> {
             .state
             .applications
             .get(&application)
-            .and_then(|one| one.rules.trial);
+            .and_then(|application| application.rules.trial);
         if canary.is_some_and(|canary| canary.version == number) {
             self.end_canary(application);
         }

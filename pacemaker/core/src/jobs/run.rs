@@ -71,9 +71,9 @@ impl LogCommand for StartRun {
         let application = change.state.find_application(id)?;
         application.check_not_managed()?;
         // The clients that copy the data have no author.
-        if let Some(stopped) = application
-            .stopped
-            .filter(|one| *one >= Stopped::Publishing && change.by.is_some())
+        if let Some(stopped) = application.stopped
+            && stopped >= Stopped::Publishing
+            && change.by.is_some()
         {
             return Err(RejectionCode::VersionState.with(format!(
                 "`{}` is {}",

@@ -37,10 +37,8 @@ impl State {
             command,
             purpose: purpose.to_owned(),
         };
-        let (application, typed) = (
-            self.applications.get(&job.application),
-            self.typed(job.application),
-        );
+        let application = self.applications.get(&job.application);
+        let typed = self.typed(job.application);
         let Some(failure) = &job.failure else {
             let has_backup = job.state == JobState::Succeeded && job.is_safe_update();
             let show = || {

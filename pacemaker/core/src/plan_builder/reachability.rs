@@ -73,7 +73,7 @@ impl<'a> Reachability<'a> {
         reach.avoided = reports.avoided.keys().copied().collect();
         let hearts = reports.hearts.values();
         reach.overloaded = hearts
-            .flat_map(|one| &one.report.overloaded)
+            .flat_map(|heart| &heart.report.overloaded)
             .copied()
             .collect();
         for router in state.live_routers() {
@@ -119,7 +119,7 @@ impl<'a> Reachability<'a> {
         let Some(results) = self.routers.get(&router) else {
             return false;
         };
-        let node_of = |instance: &InstanceId| state.instances.get(instance).map(|one| one.node);
+        let node_of = |id: &InstanceId| state.instances.get(id).map(|instance| instance.node);
         let mut elsewhere = results
             .iter()
             .filter(|(instance, _)| !self.overloaded.contains(instance))
@@ -255,8 +255,8 @@ impl State {
         let moving = self
             .instances
             .values()
-            .filter(|one| one.is_moving && is_routed(one));
-        for replacement in moving.filter_map(|one| self.replacement_of(one)) {
+            .filter(|instance| instance.is_moving && is_routed(instance));
+        for replacement in moving.filter_map(|instance| self.replacement_of(instance)) {
             for router in self.live_routers() {
                 probes
                     .entry(router.node.id)
@@ -274,9 +274,11 @@ impl State {
             .get(&moving.application)?
             .versions
             .get(&moving.version)?;
-        let newer = self.instances_of(version).filter(|one| one.id > moving.id);
+        let newer = self
+            .instances_of(version)
+            .filter(|other| other.id > moving.id);
         newer
-            .filter(|one| one.instance_type == moving.instance_type && is_routed(one))
+            .filter(|other| other.instance_type == moving.instance_type && is_routed(other))
             .last()
     }
 
@@ -287,27 +289,24 @@ impl State {
         instance: &Instance,
         node_reports: &NodeReports,
     ) -> bool {
-        let Some(replacement) = instance
-            .is_moving
-            .then(|| self.replacement_of(instance))
-            .flatten()
-        else {
+        if !instance.is_moving {
+            return false;
+        }
+        let Some(replacement) = self.replacement_of(instance) else {
             return false;
         };
         let others = self
             .live_routers()
-            .filter(|one| one.node.id != replacement.node);
-        let reports = others.map(|router| {
-            node_reports
-                .routers
-                .get(&router.node.id)
-                .map(|one| &one.report)
-        });
+            .filter(|router| router.node.id != replacement.node);
+        let reports = others.map(|router| Some(&node_reports.routers.get(&router.node.id)?.report));
         // A router of the first protocol version cannot be asked.
-        let reports = reports
-            .filter(|report| report.is_none_or(|one| one.protocol.supports(Feature::Reachability)));
+        let reports = reports.filter(|report| {
+            report.is_none_or(|report| report.protocol.supports(Feature::Reachability))
+        });
         let results: Vec<bool> = reports
-            .map(|report| report.is_some_and(|one| one.reached.get(&replacement.id) == Some(&true)))
+            .map(|report| {
+                report.is_some_and(|report| report.reached.get(&replacement.id) == Some(&true))
+            })
             .collect();
         results
             .iter()

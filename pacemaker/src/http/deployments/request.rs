@@ -50,10 +50,8 @@ impl Submission {
         check_services(&body.suggested_services)?;
         // The ID is stored, so no secret may be guessed from it.
         let project = std::mem::take(&mut body.project);
-        let (settings, imports) = (
-            sealed(api, &project.settings)?,
-            sealed(api, &project.imports)?,
-        );
+        let settings = sealed(api, &project.settings)?;
+        let imports = sealed(api, &project.imports)?;
         let values: Vec<_> = settings
             .iter()
             .chain(&imports)

@@ -134,7 +134,7 @@ impl StepLogic for CopyData {
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         let transfer = context.state.transfers.get(&context.application.id);
         vec![
-            match transfer.and_then(|one| Some((one.stage, one.services.last()?))) {
+            match transfer.and_then(|transfer| Some((transfer.stage, transfer.services.last()?))) {
                 Some((TransferStage::BackingUp, service)) => {
                     format!("`{service}` of the original is being backed up")
                 }

@@ -93,7 +93,8 @@ impl StepLogic for PlaceInstances {
         change.begin_page_check(target);
         // Exclusive types only start at the handover.
         let version = change.version(target.application, target.version);
-        if version.is_some_and(|one| one.spec.instance_types.iter().any(|spec| !spec.exclusive)) {
+        let starts_now = |spec: &InstanceTypeSpec| !spec.exclusive;
+        if version.is_some_and(|version| version.spec.instance_types.iter().any(starts_now)) {
             change.begin_carry_over(target);
         }
     }
@@ -131,7 +132,7 @@ impl StepLogic for Register {
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
         let version = change.version(target.application, target.version);
-        if let Some(version) = version.filter(|one| one.state == VersionState::Prepared) {
+        if let Some(version) = version.filter(|version| version.state == VersionState::Prepared) {
             version.state = VersionState::Ready;
         }
     }

@@ -61,7 +61,7 @@ impl StepLogic for Stop {
         // The release of a stopped application stays current.
         if change
             .application(target.application)
-            .is_some_and(|one| one.current != Some(target.version))
+            .is_some_and(|application| application.current != Some(target.version))
         {
             change.set_version_state(target.application, target.version, VersionState::Ready);
         }
