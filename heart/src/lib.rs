@@ -1,4 +1,4 @@
-//! The node agent: fetches packages, lays out instances, runs and supervises their processes.
+//! The heart, the role that runs applications: fetches packages, lays out instances, and supervises their processes.
 //!
 //! ```text
 //!              assignment                            Report
@@ -8,15 +8,15 @@
 //!                                   execute, build ─► shim ─► application
 //! ```
 //!
-//! | task | reads | tells |
+//! | task | input | output |
 //! |---|---|---|
 //! | `follow` | the pacemaker's assignment | the newest one, kept on disk (`stored_assignment`) |
 //! | `sync` | assignments, events, deadlines | actions, the journal, a snapshot |
 //! | tasks of `execute` and `build` | one action | events |
-//! | `report` | the snapshot | the pacemaker |
-//! | `log_drains` | the assignment, the logs of instances | the receivers of drains, `report` |
-//! | `network` | the assignment | the forwarders of instances, by files; the firewall |
-//! | the journal's thread | changed entries | who waits for the disk |
+//! | `report` | the snapshot | reports to the pacemaker |
+//! | `log_drains` | the assignment, the logs of instances | lines for the drains; their status for `report` |
+//! | `network` | the assignment | files for the forwarders of instances; firewall rules |
+//! | the journal's thread | changed entries | confirmations that they are on disk |
 //!
 //! Decisions are made in `plan` and `local`, which are pure. Applications run under `shim`s and do not notice
 //! when the heart exits: the next one adopts them (`adopt`). The heart never decides where an instance belongs, and it

@@ -7,18 +7,18 @@
 //!                                        └── plan ──► Proposer
 //! ```
 //!
-//! | Task | Takes in | Gives out |
+//! | task | input | output |
 //! |---|---|---|
 //! | Raft (openraft's own tasks) | proposals | applied entries in the replica |
 //! | `raft-log` thread | appends, votes, purges, in order | flushed frames of `raft/` |
 //! | leader's loop (`leader`) | reports, changes, time | `Command::Act` proposals |
 //! | the leader's duties (`duties`) | the state, the time | services, certificates, deployed repositories, backups; records of them |
-//! | crons (`crons`) | the state, the wall clock | records of what is due; requests to instances; what came of them |
-//! | blobs (`blobs`) | time, the state | packages that are complete and sound; no files that the state does not name |
-//! | links to peers (`peer`) | requests to other pacemakers | their answers, and who is gone |
+//! | crons (`duties::crons`) | the state, the wall clock | records of due runs; requests to instances; their results |
+//! | blobs (`storage::blobs`) | time, the state | intact packages; removal of files that the state does not name |
+//! | links to peers (`consensus::peer`) | requests to other pacemakers | their responses, and which peers are gone |
 //! | `watch_peers` (`raft`) | the group, peers that are gone | links, elections |
 //! | membership | nodes that are pacemakers | changes of the Raft group, while leading |
-//! | beginning (`founding`) | the state as a leader knows it | readiness; the founder's first commands |
+//! | founding (`consensus::founding`) | the state as a leader knows it | readiness; the founder's first commands |
 //! | HTTP (`http`) | requests | proposals, answers, packages and job logs on disk |
 //! | SSH (`ssh`) | connections of users | sessions of `pm` on hearts |
 //! | supervision ([`Running::finished`]) | shutdown, a failure of Raft | the role's end |

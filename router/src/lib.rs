@@ -20,8 +20,8 @@
 //! | sleep | caller's runtime | counts in flight | requests to hearts, which keep busy instances awake |
 //! | access log | own thread | lines of requests | `access.log` |
 //!
-//! To read how a request travels, read `serve`, `connections::connection`, `http::protocol`, `http::proxy` (with every
-//! retry) and its parts `prepared`, `backends` and `outgoing`, then `upstream::exchange`, in this order.
+//! To read how a request travels, read `serve`, `connections::connection`, `http::protocol`, `http::proxy` and its
+//! parts `prepared`, `admission`, `backends` and `outgoing`, then `upstream::exchange`, in this order.
 //!
 //! **Limit:** if no pacemaker has responded to a router for longer than the node's TTL, the router no longer counts as
 //! live, and the cluster stops waiting for it. An instance may then be stopped, and eventually its port be reused,

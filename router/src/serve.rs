@@ -36,7 +36,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// reconnect. If its connection were just closed, a request on its way would be lost.
 const DRAIN_GRACE: Duration = Duration::from_millis(250);
 
-/// How often a new connection above the limit checks for an idle one to replace.
+/// How often a worker at its limit looks for an idle connection to close, while a new connection waits.
 const SLOT_RETRY: Duration = Duration::from_millis(20);
 
 /// Runs a worker on the current thread until `shared.stop` is cancelled and the worker has drained.

@@ -1,4 +1,4 @@
-//! `pm deploy`: opens the source, makes a plan, has it confirmed, uploads the package, and follows the job.
+//! `pm deploy`: opens the source, makes a plan, asks for confirmation, uploads the package, and follows the job.
 //!
 //! To read how it works, read [`Deployment::deploy_planned`]. Pushes, recipes and `pm dev` make a [`Deployment`] too.
 
@@ -44,14 +44,14 @@ use crate::error::{CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::terminal::output::Output;
 
-/// A directory to deploy, and the circumstances that no flag names.
+/// The arguments of a deployment, and the details that have no flag.
 #[derive(Debug, Default)]
 pub(crate) struct Deployment {
     /// The flags. Their `directory` is on this machine.
     pub(crate) arguments: DeployArguments,
     /// The source as the user has named it, if that is not the directory.
     pub(crate) named: Option<PathBuf>,
-    /// The top of the repository whose folder is deployed. Its commit counts, because the manifest may be anywhere.
+    /// The top of the repository, if one of its folders is deployed. The release's commit is read from here.
     pub(crate) top: Option<PathBuf>,
     /// The image or recipe that the user named, for which the directory has a manifest.
     pub(crate) label: Option<String>,
@@ -98,7 +98,7 @@ impl Deployment {
         Output::new(global.format).result(&deployed, human)
     }
 
-    /// Connects and deploys. The manifest is checked first, because finding its faults takes no cluster.
+    /// Connects and deploys. The manifest is checked first, because that needs no cluster.
     pub(crate) async fn connect_and_deploy(
         &self,
         global: &GlobalArguments,
@@ -156,7 +156,7 @@ impl Deployment {
         )
         .await?;
         let mut deployed = self.start_and_follow(connection, &plan, &package).await;
-        // Release commands have created databases. They do that again where the files persist.
+        // The release commands have created databases. Keep those paths, and run the deployment again.
         if let Err(error) = &deployed
             && let Some(failure) = &error.failure
             && !failure.fields.new_databases.is_empty()

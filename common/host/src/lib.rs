@@ -1,5 +1,5 @@
-//! What every process of the platform needs from its machine: durable files, free disk space, waiting times between
-//! attempts, errors in words, text that is safe to print, and the kernel's TCP sockets.
+//! What every process of the platform needs from its machine: durable files, free disk space, delays between
+//! attempts, error messages, text that is safe to print, and the kernel's TCP sockets.
 
 mod backoff;
 pub mod bugs;

@@ -113,12 +113,12 @@ pub struct Source<'a> {
 /// The files that a project is built from. An application keeps being built as it was first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Approach {
-    /// Those that fit best: the application is new.
+    /// The files that fit best: the application is new.
     #[default]
     Best,
-    /// Those of its language, in the machine's network.
+    /// The files of its language, in the machine's network.
     Language,
-    /// Those of its language, with its own network if its port is fixed.
+    /// The files of its language, with its own network if its port is fixed.
     LanguageWithPort,
     /// Its `Dockerfile`, if it has one.
     Dockerfile,
@@ -162,7 +162,7 @@ impl Source<'_> {
         self.approach != Approach::Language && self.supports(Capability::Network)
     }
 
-    /// True if rules apply that could change an application from before there were any.
+    /// True if the rules of a plan apply. They could change an application that was first deployed without a plan.
     fn is_planned(&self) -> bool {
         self.existing.is_some()
     }

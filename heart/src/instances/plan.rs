@@ -1,7 +1,7 @@
 //! Decides what to do next, by comparing what should run with what is running. Pure, and safe to repeat.
 //!
 //! [`plan`] compares the [`Assignment`] with the [`Local`], and lists [`HeartAction`]s. It has no memory: `Local`
-//! shows which actions are being carried out, so they are not listed again, while lost ones are listed again at the
+//! shows which actions are in progress, and those are not listed again. An action that was lost is listed again at the
 //! next tick.
 
 use std::collections::BTreeMap;

@@ -37,10 +37,10 @@ const EVENTS_PER_TICK: usize = 256;
 /// and combines several directories, because it flushes the whole file system.
 const HOUSEKEEPING_DELAY: Span = Span::seconds(5);
 
-/// How often to run if nothing changes, because kept logs expire.
+/// How often housekeeping runs if nothing changes, because kept logs expire.
 const HOUSEKEEPING_INTERVAL: Span = Span::seconds(60 * 60);
 
-/// A request to keep an instance awake, and the sender for whether it runs.
+/// A request to keep an instance awake, and the channel for the answer: true if the instance runs.
 pub(crate) type WakeRequest = (InstanceId, oneshot::Sender<bool>);
 
 /// The state of the main loop.
@@ -72,7 +72,7 @@ pub(crate) struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// Schedules it after a short delay, unless it is already due earlier.
+    /// Schedules housekeeping after a short delay, unless it is already due earlier.
     fn plan(&mut self, now: Moment) {
         self.plan_after(HOUSEKEEPING_DELAY, now);
     }

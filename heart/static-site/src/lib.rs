@@ -66,7 +66,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// hyper's buffer for a connection. It limits the head to what a router accepts and adds.
 const HEAD_MAX_BYTES: usize = 68 << 10;
-/// The same for the number of headers.
+/// The most headers of a request: what a router accepts and adds.
 const HEADERS_MAX: usize = 272;
 
 /// How long running transfers may take after SIGTERM, unless the instance's grace period is shorter.

@@ -1,7 +1,7 @@
 //! The web pages of a cluster, served by every pacemaker as a client of its own API.
 //!
 //! ```text
-//! browser ─► guard (origin, policy) ─► page or form ─► ask (the API, as the visitor) ─► HTML
+//! browser ─► guard (origin, policy) ─► page or form ─► API calls (as the visitor) ─► HTML
 //!                                        └─ while it is open: its changed parts, as events
 //! ```
 //! The console decides on appearance and wording only; the API checks rights and input, and makes the changes. Each
@@ -71,7 +71,7 @@ pub struct Console {
     pub logins: Semaphore,
 }
 
-/// Concurrent [logins](Console::logins) of a company at nine in the morning.
+/// The most concurrent [logins](Console::logins): enough for a company at nine in the morning.
 pub const LOGINS_MAX: usize = 16;
 
 common::debug_fields!(Console);

@@ -92,7 +92,7 @@ pub enum CodeSource {
     Pull,
     /// The current release of an application in another workspace.
     Promotion(ApplicationId),
-    /// The same with the settings that the target lacks.
+    /// A promotion that also copies the settings that the target lacks.
     PromotionWithSettings(ApplicationId),
 }
 
@@ -115,7 +115,7 @@ impl CodeSource {
     }
 }
 
-/// Opens the sealed value of the variable with a name.
+/// Opens a sealed value, given its variable's name.
 pub type OpenSecret<'a> = &'a dyn Fn(&str, &Sealed) -> Option<String>;
 
 /// The facts that are not in the state.
@@ -146,7 +146,7 @@ pub struct DerivedDeployment {
     pub story: JobStory,
 }
 
-/// The reasons why a request is not a deployment yet.
+/// The reasons why no deployment was derived from a request.
 #[derive(Debug, thiserror::Error)]
 pub enum DeploymentError {
     /// The request is refused.

@@ -1,9 +1,9 @@
-//! Jobs: work that the cluster owns, and continues when the client has gone.
+//! Jobs: work that the cluster owns, and continues even if the client disconnects.
 //!
 //! ```text
 //! Running ──every step succeeded──► Succeeded
 //!    ├──a step failed─────────────► Failed    what it started is undone
-//!    └──a user aborted────────────► Aborted   the same
+//!    └──a user aborted────────────► Aborted   what it started is undone
 //! ```
 //! A job can be undone until its version becomes current (`Transition::hand_over`, in the step `promote`). After that
 //! it can only continue. Undoing only changes goals: the planner then withdraws, stops and removes what the job had

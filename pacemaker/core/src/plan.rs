@@ -8,7 +8,7 @@
 //! A [`Planner`] remembers what it has examined, so that the cost of a tick depends on what has changed, and not on
 //! the size of the cluster. [`plan`] examines everything, with the same result.
 //!
-//! That memory earns its lines. With 100,000 instances on 5,000 nodes, a tick without news takes 1.7 µs of processor
+//! That memory is worth its code. With 100,000 instances on 5,000 nodes, a tick without news takes 1.7 µs of processor
 //! time with it and 61 ms without (`scripts/bench-scheduler`). The leader plans after every command and every report
 //! with news, so it could handle only 16 of them per second. [`plan`] is just a new planner's first tick, and tests
 //! compare the two.
@@ -52,7 +52,7 @@ pub fn next_deadline(state: &State, reports: &NodeReports, now: Timestamp) -> Op
 
 /// Plans, and remembers what need not be examined again.
 ///
-/// Each leader begins with a new planner. It only remembers what it saw in earlier states and sightings. It notices
+/// Each leader begins with a new planner. It only remembers what it saw in earlier states and reports. It notices
 /// when either was replaced by an older one, and then examines everything again.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
@@ -75,15 +75,15 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// The actions for this tick: the same as those of [`plan`], at the cost of what has changed.
+    /// The actions for this tick. Returns the same actions as [`plan`], but examines only what has changed.
     #[must_use]
     pub fn plan(&mut self, state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Action> {
         let reported = self.newly_reported(reports);
         self.plan_after(state, reports, &reported, now)
     }
 
-    /// The same for a caller that knows which hearts have reported since the last plan, so that the reports of others
-    /// are not examined.
+    /// The actions for this tick, for a caller that knows which hearts have `reported` since the last plan. The reports
+    /// of other hearts are not examined.
     #[must_use]
     pub fn plan_after(
         &mut self,
@@ -233,7 +233,7 @@ impl Planner {
         }
         self.last_reports.extend(fresh.iter().copied());
         if self.last_reports.len() != reports.hearts.len() {
-            // Some hearts are missing: the sightings are a new leader's, or a node was removed.
+            // Some hearts are missing: the reports are a new leader's, or a node was removed.
             self.last_reports
                 .retain(|node, _| reports.hearts.contains_key(node));
             self.candidates = Candidates::default();

@@ -33,7 +33,7 @@ use crate::http::extract::Key;
 use crate::http::workspaces::unexpected_outcome;
 use crate::http::{Api, definitions, images, packages};
 
-/// A deployment is derived this often before a change at the same time, such as the autoscaler's, refuses it.
+/// How often to derive a deployment if concurrent changes, such as the autoscaler's, keep making it stale.
 const ATTEMPTS: usize = 3;
 
 /// Deploys an uploaded source.
@@ -222,7 +222,7 @@ async fn derive(
     }
 }
 
-/// Allows callers that may deploy an application, or its first version.
+/// Refuses a caller who may not deploy this application, which need not exist yet.
 pub(crate) fn may_deploy(
     state: &State,
     caller: &Caller,

@@ -1,11 +1,12 @@
 //! Handles one request in four steps, which [`serve`] lists: prepare, admit, exchange, finish.
 //!
-//! A retry happens only if the request cannot have any effect twice: either nothing of it was sent, or its method is
-//! idempotent, it has no body, and no response arrived; the latter allows one repetition. Another backend is
-//! preferred. A backend may close an idle connection just when it is reused. Then the request is repeated on a new
-//! connection; a `POST` only if hyper still holds all of it. A machine that has vanished never closes its connections.
-//! So if a repeatable request waits long for its response, the router checks whether the backend's address still
-//! responds, and if not, sends the request again.
+//! A request is retried, preferably at another backend, only if it cannot take effect twice:
+//! - If nothing of it was sent, it can be retried whatever its method is.
+//! - If it was sent and no response arrived, it is retried once, provided that it is idempotent and has no body.
+//!
+//! A backend may close an idle connection just when it is reused; the retry then uses a new connection. A machine that
+//! has vanished never closes its connections. So if a repeatable request waits long for its response, the router checks
+//! whether the backend's address still responds, and if not, sends the request again.
 
 mod admission;
 mod backends;
@@ -214,7 +215,7 @@ fn outcome_of(
 
 /// The source of the response to a forwarded request.
 enum ResponseSource {
-    /// With the copy that its body fills, if it is cacheable.
+    /// A backend's response. If it is cacheable, its body is also copied into the partial file.
     Backend(BackendResponse, Option<Box<PartialFile>>),
     Cache(Response<Bytes>),
 }

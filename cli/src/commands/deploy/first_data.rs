@@ -20,7 +20,7 @@ use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::suggestion::typed_application;
 
-/// The time in which a node measures a small instance twice, and reports that.
+/// How long to wait for new databases: enough for a node to measure a small instance twice, and report it.
 const WATCH: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -45,7 +45,7 @@ pub(super) async fn keep_created(
     }
 }
 
-/// Keeps the paths. If that fails, it keeps those that a cluster supports before its upgrade has ended.
+/// Keeps the paths. If that fails, keeps at least the paths that a cluster supports during an upgrade.
 async fn keep_supported(
     connection: &Connection,
     name: &ApplicationName,
@@ -72,7 +72,7 @@ fn is_database(path: &str) -> bool {
         .any(|ending| path.ends_with(ending))
 }
 
-/// Keeps these paths, with what they hold, and says what that costs.
+/// Keeps these paths with their present files, and prints the consequences.
 pub(super) async fn keep_paths(
     connection: &Connection,
     name: &ApplicationName,

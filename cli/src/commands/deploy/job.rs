@@ -16,7 +16,7 @@ use crate::error::CommandResult;
 use crate::older_clusters::hint_at_old_cluster;
 use crate::terminal::suggestion::with_workspace;
 
-/// The topics of the cluster's own decisions. Its other notices are about the manifest, and have been printed.
+/// The topics of notices about the cluster's decisions. Notices about the manifest have already been printed.
 const DECISIONS: [&str; 5] = [
     SERVICES_KEY,
     SETTINGS_KEY,
@@ -33,7 +33,7 @@ pub(super) struct StartedDeployment<'a> {
     pub(super) before: Option<&'a ApplicationView>,
     /// True if its manifest was concluded from the project.
     pub(super) is_recognized: bool,
-    /// False for a manifest that a person wrote, who knows its pages, and has `health` to check them.
+    /// True to load its first page afterwards. The author of a manifest has `health` for that instead.
     pub(super) is_visited: bool,
     /// The needs of its project, if its first start decides what is kept.
     pub(super) needs: Option<&'a Needs>,

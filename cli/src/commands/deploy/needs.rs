@@ -36,7 +36,7 @@ pub(super) async fn existing(
         application: name.clone(),
         changes: Vec::new(),
     };
-    // References in variables came with comparisons. A refusal of the empty change also shows that there are any.
+    // A cluster supports references in variables if it supports comparisons, even if it refuses this empty change.
     let is_old = view.filter(has_run).is_none()
         && matches!(
             connection.compare(&CHANGE, (), &empty, action).await,

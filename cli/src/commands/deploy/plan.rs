@@ -107,7 +107,7 @@ impl Plan {
         self.has_current_plan() && self.manifest.is_recognized()
     }
 
-    /// The needs of the project, if this deployment is that start.
+    /// The needs of the project, if this is its first start and that start decides what is kept.
     pub(super) fn needs_to_observe(&self) -> Option<&Needs> {
         let is_first = self
             .before

@@ -16,7 +16,7 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::{self, Manifest};
 use crate::projects::recognition::{self, ApproachArguments, RecognitionOptions};
 
-/// The kind of deployments that a cluster takes.
+/// Whether a cluster supports the current form of deployment requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClusterSupport {
     /// Every node takes settings together with a deployment, and fills images and commands from them.
@@ -168,7 +168,7 @@ fn toolchains<'a>(
     })
 }
 
-/// The command that overrides that of `web`. A cluster that is too old to say has none.
+/// The override of the command of `web`; none if the cluster is too old to report overrides.
 async fn start_command(connection: &Connection, name: &ApplicationName) -> Option<String> {
     let document = definitions::fetch(connection, Some(name)).await.ok()?;
     let mut overrides = document.applications.into_values().next()?.set;

@@ -10,12 +10,11 @@ use tokio::time::timeout;
 
 use crate::connection::Connection;
 
-/// The figures of a second are complete up to two seconds later. That is worth waiting for only if the application had
-/// this many requests in the seconds before the switch, …
+/// The fewest recent requests for which the figures are worth waiting for. They arrive up to two seconds late.
 const BUSY_REQUESTS: u64 = 10;
-/// … which are so many.
+/// How many seconds before the switch count as recent.
 const SECONDS_BEFORE: u64 = 5;
-/// The longest delay of a deployment that has finished, and the time between two questions.
+/// The longest wait for the figures after the deployment has finished.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

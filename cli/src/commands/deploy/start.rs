@@ -1,4 +1,4 @@
-//! Has a deployment confirmed, uploads its package if necessary, and starts it when it is its turn.
+//! Asks the user to confirm a deployment, uploads its package if necessary, and starts it when no other job runs.
 
 use common::api::applications::DEPLOY;
 use common::api::{DeployRequest, JobStarted, ProblemCode};
@@ -52,7 +52,7 @@ impl Start<'_> {
         if !connection.shows_comparisons() {
             return Ok(None);
         }
-        // The comparison is with what the running job leaves.
+        // Wait for a running job, because it changes what the deployment is compared with.
         while !connection.review.is_dry_run
             && let Some(job) = find(connection, name).await?.and_then(|view| view.job)
         {

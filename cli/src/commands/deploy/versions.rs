@@ -11,7 +11,7 @@ use crate::connection::Connection;
 /// The longest wait for all answers. The node may be busy with another toolchain, and the build chooses anyway.
 const WAIT: Duration = Duration::from_secs(45);
 
-/// The versions of those tools of a release that its `current` one lacks, as far as the cluster can tell in time.
+/// Lists the available versions of each tool that the `current` release lacks. Stops after [`WAIT`].
 pub(super) async fn look_up(
     connection: &Connection,
     spec: &VersionSpec,

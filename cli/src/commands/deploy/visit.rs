@@ -17,7 +17,7 @@ use crate::terminal::suggestion::typed_application;
 
 /// The longest wait for a response. A slower one is not necessarily broken.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for the first page of a new application, which may load most of its code then.
+/// The longest wait for the first page of a new application, which may load most of its code then.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most addresses that are visited: one for each application of a workspace.
 const ADDRESSES_MAX: usize = 8;
@@ -27,7 +27,7 @@ const REDIRECTS_MAX: usize = 5;
 const PAGE_MAX_BYTES: usize = 256 * 1024;
 /// The most style sheets and scripts that are loaded.
 const FILES_MAX: usize = 20;
-/// The most missing ones that a warning names.
+/// The most missing files that a warning names.
 const NAMED_MAX: usize = 5;
 
 /// A client for the addresses of one application.
@@ -49,7 +49,7 @@ enum Landing {
     Silence,
 }
 
-/// The warnings about what a visitor does not get. There are none if this machine cannot reach the application.
+/// Returns warnings about broken pages and files; none if this machine cannot reach the application.
 pub(super) async fn check(
     connection: &Connection,
     name: &ApplicationName,

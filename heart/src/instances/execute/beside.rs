@@ -12,7 +12,7 @@ use crate::process::shim::{ProcessRecord, Specification, StoredSpecification};
 use crate::sandbox::Sandbox;
 
 impl Shared {
-    /// Starts the command beside the instance `inputs`. `assigned` is that instance, with the command's own ID.
+    /// Starts the command beside the instance `inputs`. `assigned` describes that instance, but has the command's ID.
     pub(crate) async fn start_in_instance(
         &self,
         inputs: InstanceId,

@@ -81,7 +81,7 @@ impl Executor {
     }
 }
 
-/// The directories of deleted services, except those that are in use, and names that would lead to another directory.
+/// The directories of deleted services. Skips directories that are in use, and names that are not plain file names.
 fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> {
     let instances = assignment.instances.iter();
     let instances =

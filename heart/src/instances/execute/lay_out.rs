@@ -52,7 +52,7 @@ impl Executor {
         assigned: &AssignedInstance,
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
-        // The assignment keeps them on this node from here on.
+        // From here on, the assignment keeps the toolchains on this node.
         self.hold_toolchains(Some(&assigned.runtime), cancelled)
             .await?;
         if assigned.package.is_empty() {

@@ -24,7 +24,7 @@ use crate::machine::listening::peer_addresses;
 use crate::sandbox::Sandbox;
 use crate::sandbox::network::{Confined, Network, PeerListener};
 
-/// The interval and the time limit of the wait for the types under `after`.
+/// How often to check whether the boundary and the types under `after` are ready.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const AFTER_TIMEOUT: Duration = Duration::from_secs(15 * 60);

@@ -25,7 +25,7 @@ use super::{prepare, tree};
 use crate::machine::clock::wall_clock;
 use crate::sandbox::{LimitEvents, Sandbox};
 
-/// The pause after a failed write of output.
+/// The delay after a failed write of output or of the record.
 const DISK_RETRY: Duration = Duration::from_secs(1);
 
 /// How often to check during a stop whether the main process's children have ended too.

@@ -62,7 +62,7 @@ impl Draft<'_> {
     pub(super) fn keep_paths(&mut self, suggested: &[KeptPath]) -> Result<(), Rejection> {
         let (state, reports) = (self.state, self.surroundings.reports);
         let current = self.before.kept_paths().to_vec();
-        // Kept paths stay so, because their data would vanish otherwise. The files of a published application follow it.
+        // A kept path stays kept, or its data would vanish. A published application brings its files along.
         let is_published = self.request.options.source.settings_of().is_some();
         let (known, mut new): (Vec<_>, Vec<_>) = suggested
             .iter()
@@ -193,7 +193,7 @@ impl State {
             })
     }
 
-    /// The same for the feature that these paths need.
+    /// Refuses to keep these paths while a live heart lacks the feature that they need.
     ///
     /// # Errors
     /// Names the node.

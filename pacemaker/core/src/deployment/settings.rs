@@ -136,7 +136,7 @@ impl Draft<'_> {
         })
     }
 
-    /// True if a value for one type would override one that a command has set for all, and that this type gets.
+    /// True if an import for one type would override a setting that it gets, and that a command set for all types.
     fn would_hide_command(&self, import: &NewSetting) -> bool {
         let name = import.name.as_str();
         let is_from_command = self

@@ -1,4 +1,4 @@
-//! One-off commands in an application. They are jobs next to its changes, and neither waits for the other.
+//! One-off commands in an application. They are jobs too, but run independently of the jobs that change it.
 //!
 //! ```text
 //! Running ──its node says that it has ended──► Succeeded, Failed

@@ -45,12 +45,12 @@ pub(crate) trait StepLogic: Sync {
         false
     }
 
-    /// True if the step needs nothing but that every router uses the table that it made.
+    /// True if the step may end once every router uses its routing table.
     fn is_confirmed(&self, _context: &StepContext<'_>, _new_plan: &PlanBuilder<'_>) -> bool {
         true
     }
 
-    /// What the step waits for, for people.
+    /// Describes for users what the step waits for.
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String>;
 }
 

@@ -34,10 +34,10 @@ use crate::state::State;
 const HEART_SILENCE_MAX: Span = Span::seconds(3);
 /// The number of routers that are listed with an instance. People look at the first ones, and the others add nothing.
 const ROUTERS_NAMED_MAX: usize = 5;
-/// The number of instances that routers are asked to check because another router cannot connect to them. The next
-/// ones follow when these are settled.
+/// The most instances that routers are asked to check because another router cannot connect to them. More follow
+/// when these are settled.
 const SUSPECTS_MAX: usize = 64;
-/// The number of other nodes for each such instance that routers are also asked about. One good node is enough.
+/// How many nodes routers also check for each suspect, as places for its replacement. One good node is enough.
 const FALLBACKS_MAX: usize = 4;
 /// How long a node gets new instances only if no other can run them, after most routers could not connect to one
 /// there. This gives a person enough time to find the cause.

@@ -88,7 +88,7 @@ async fn wait_for_slot(
             visit,
         );
         let held_count = &worker.statistics().requests_held;
-        // The other half is for applications that switch versions.
+        // Maintenance may hold only half as many requests as a worker can: the rest is for switches of releases.
         if matches!(checked, Err(Diversion::Refused(Refusal::Maintenance)))
             && held_count.load(Ordering::Relaxed) < HELD_MAX / 2
             && let Some(until) = maintenance::hold_until(
@@ -183,7 +183,7 @@ fn check(
     Ok(())
 }
 
-/// The rules for a path that leads to another type, which gets it without `prefix`.
+/// Checks a request for a path that another instance type serves. That type receives the path without `prefix`.
 fn check_mounted(
     rules: &CompiledRules,
     prefix: &str,
@@ -194,7 +194,7 @@ fn check_mounted(
     if paths::has_traversal(uri.path()) {
         return Err(Refusal::BadPath.into());
     }
-    // A line that sends visitors from the type's own hostname to this one would be endless here.
+    // A redirect from the type's own hostname to this path would loop here.
     if let Some((status, target)) = redirects::find(&rules.redirects, uri, prefix)
         && !target.contains(&format!("//{}{prefix}", prepared.name.as_str()))
     {

@@ -23,7 +23,7 @@ use crate::upstream::reach::{PROBE_TIMEOUT, is_local_error, is_refusal};
 use crate::upstream::select::{self, Candidate};
 use crate::worker::Worker;
 
-/// The pauses between two probes of an ejected backend: it is used again this soon.
+/// The delay between two probes of an ejected backend, and so the longest time until its recovery is noticed.
 const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// How many requests one worker holds at a time; each needs memory for its connection and head.
 pub(super) const HELD_MAX: u64 = 1_024;
@@ -282,10 +282,9 @@ pub(super) async fn connect(
     Ok(connection)
 }
 
-/// True if nothing responds at a backend's address, and there were earlier signs of that. A backend that does not
-/// respond is ejected in any case. One that only refuses connections still exists: it may answer the requests that it
-/// has started, and if not, its kernel closes the connection. One that is silent for the first time may just be
-/// overloaded.
+/// Probes a backend, and ejects it if nothing responds. Returns true only if it was already suspect, because a backend
+/// that is silent for the first time may just be overloaded. A refused connection counts as a response: the backend may
+/// still answer the requests that it has started, and otherwise its kernel closes their connections.
 pub(super) async fn is_unreachable(worker: &Rc<Worker>, backend: &Arc<Backend>) -> bool {
     use rustix::io::Errno;
     if backend.is_overloaded() {

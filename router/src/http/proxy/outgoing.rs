@@ -114,7 +114,7 @@ impl OutgoingRequest {
             uri = uri
                 .scheme("http")
                 .authority(self.host().ok_or(Refusal::NoHost)?.as_bytes());
-            // gRPC servers insist on it.
+            // gRPC servers require this header.
             self.headers
                 .insert(TE, HeaderValue::from_static("trailers"));
             if let Some(upload) = &self.upload {
@@ -231,7 +231,7 @@ pub(super) fn body_framing(body: &Incoming) -> BodyFraming {
     }
 }
 
-/// Declares the framing of a body that hyper does not expect, and closes the connection after the request.
+/// Declares the framing of a `GET` or `HEAD` with a body, and asks the backend to close the connection afterwards.
 ///
 /// Few applications read the body of a `GET`. If the connection were reused, they would take it for the next request.
 fn frame(parts: &mut Parts, body: &Incoming) {

@@ -1,4 +1,4 @@
-//! A request to a hostname with rules: what they have found out about it, and what they do to its response.
+//! Carries the results of a hostname's rules from the admission of a request to its response, and applies them there.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ pub(super) struct Visit {
     pub(super) limited_name: Option<String>,
     /// The route whose rules were applied.
     pub(super) route: Option<Arc<CompiledRoute>>,
-    /// The visitor's number for weights; above all of them until it is drawn.
+    /// The number that selects the visitor's release by weight; `u64::MAX` until it is drawn.
     pub(super) bucket: u64,
     /// More headers for the response.
     pub(super) headers: HeaderMap,
