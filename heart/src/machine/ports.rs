@@ -80,8 +80,8 @@ impl Ports {
     }
 
     /// The number of free ports.
-    #[must_use]
-    pub fn free_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn free_count(&self) -> usize {
         self.free.len()
     }
 
