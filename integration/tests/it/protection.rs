@@ -10,7 +10,7 @@ use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
 use common::api::{NoQuery, recovery};
 use common::digest::Digest;
 use common::secret::Secret;
-use integration::{DevOptions, DevProcess, TestApp, eventually};
+use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
 use testing::{need, require};
 
@@ -34,6 +34,11 @@ async fn send(dev: &DevProcess, method: &str, path: &str, body: &Value) -> Resul
     Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
 }
 
+/// Runs a command that may fail.
+async fn attempt(dev: &DevProcess, line: &str) -> Result<PmOutput> {
+    dev.pm(&Vec::from_iter(line.split(' '))).await
+}
+
 /// Creates [`TOKEN`] and the user `laura`, and protects an application with her as its approver.
 async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
     let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
@@ -48,12 +53,10 @@ async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
     let invitation = json!({ "name": "laura", "hash": Digest::of(b"invitation"), "ttl": 60_000 });
     send(dev, "post", "/v1/people", &invitation).await?;
     let line = format!("protect {application} --approver laura");
+    let too_early = attempt(dev, &line).await?.failure()?.stderr;
     ensure!(
-        pm_line(dev, &line)
-            .await?
-            .failure()?
-            .stderr
-            .contains("not a user who has signed in")
+        too_early.contains("not a user who has signed in"),
+        "{too_early}"
     );
     let login = LogInRequest {
         hash: Digest::of(b"first session"),
@@ -63,7 +66,7 @@ async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
         },
     };
     dev.client()?.change(&LOG_IN, (), &login, None).await?;
-    pm_line(dev, &line).await?.success().map(drop)
+    pm_line(dev, &line).await.map(drop)
 }
 
 /// Approves the newest request with a password.
@@ -115,9 +118,7 @@ async fn shop_with_data() -> Result<DevProcess> {
         "sql 'CREATE TABLE orders AS SELECT 7'; echo photo >uploads/a",
     )
     .await?;
-    pm_line(&dev, "service backup shop db --every 6h")
-        .await?
-        .success()?;
+    pm_line(&dev, "service backup shop db --every 6h").await?;
     let names = (dev.application("shop").await?.id, "db".parse()?);
     eventually("the archive has begun", || async {
         let archive = dev
@@ -193,13 +194,13 @@ async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Res
         .pm(&["run", "shop", "--", "sh", "-ec", wreck])
         .await?
         .success()?;
-    pm_line(&dev, "env set shop MODE=evil").await?.success()?;
+    pm_line(&dev, "env set shop MODE=evil").await?;
     for _ in 0..9 {
-        pm_line(&dev, "service backup shop kept").await?.success()?;
+        pm_line(&dev, "service backup shop kept").await?;
     }
     let surprises = try_every_endpoint(&dev).await?;
     eventually("the jobs that were allowed have ended", || async {
-        pm_line(&dev, "start shop").await.ok()?.success().ok()?;
+        pm_line(&dev, "start shop").await.ok()?;
         dev.application("shop")
             .await
             .ok()?
@@ -208,10 +209,8 @@ async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Res
             .then_some(())
     })
     .await?;
-    let status = pm_line(&dev, "status shop").await?.success()?.stdout;
-    pm_line(&dev, "protect shop --restore 1 --yes")
-        .await?
-        .success()?;
+    let status = pm_line(&dev, "status shop").await?.stdout;
+    pm_line(&dev, "protect shop --restore 1 --yes").await?;
 
     assert_eq!(surprises, "");
     assert!(
@@ -246,14 +245,16 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     require(&[need::BUSYBOX]);
     let dev = DevProcess::start().await?;
     for name in ["shop", "blog"] {
-        deploy(&dev, &TestApp::command(name, "busybox httpd -f -p %(port)d")?).await?;
+        deploy(
+            &dev,
+            &TestApp::command(name, "busybox httpd -f -p %(port)d")?,
+        )
+        .await?;
     }
-    pm_line(&dev, "route access allow shop 192.0.2.0/24")
-        .await?
-        .success()?;
+    pm_line(&dev, "route access allow shop 192.0.2.0/24").await?;
     protect(&dev, "shop").await?;
     let waits = async |line: &str| {
-        let errors = pm_line(&dev, &format!("{line} --format json"))
+        let errors = attempt(&dev, &format!("{line} --format json"))
             .await?
             .stderr;
         anyhow::Ok(errors.contains("approval_required") && errors.contains("/approvals/"))
@@ -277,10 +278,10 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     approve(&dev, PASSWORD).await?;
     assert!(!waits(invite).await? && waits(invite).await?);
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
-    pm_line(&dev, "protect blog --approver mallory")
+    attempt(&dev, "protect blog --approver mallory")
         .await?
         .failure()?;
-    pm_line(&dev, "app delete blog --yes").await?.success()?;
+    pm_line(&dev, "app delete blog --yes").await?;
     dev.mark_passed();
     Ok(())
 }
