@@ -21,7 +21,7 @@ use crate::terminal::progress::write_stderr;
 pub(super) const REQUEST_VARIABLE: &str = "PM_FETCH";
 /// The largest request on standard input: far more than a private key.
 const REQUEST_MAX_BYTES: u64 = 1 << 20;
-/// How long to wait for the forge; the deployment does not depend on it.
+/// The time limit of a request to a forge.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(
@@ -133,6 +133,14 @@ pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError 
     }
 }
 
+/// The client for the API of a forge. It follows no redirect, which could take the token to another host.
+pub(super) fn forge_client() -> reqwest::Result<reqwest::Client> {
+    let builder = reqwest::Client::builder()
+        .timeout(TIMEOUT)
+        .user_agent("paasmaker");
+    builder.redirect(reqwest::redirect::Policy::none()).build()
+}
+
 /// Reports the status of a commit to a forge.
 struct Reporter<'a> {
     request: &'a FetchTask,
@@ -166,11 +174,10 @@ impl Reporter<'_> {
         };
         let (header, scheme) = request.authorization;
         let sending = async {
-            let client = reqwest::Client::builder().timeout(TIMEOUT).build()?;
+            let client = forge_client()?;
             let answer = client
                 .post(&request.url)
                 .header(header, format!("{scheme}{}", token.reveal()))
-                .header("user-agent", "paasmaker")
                 .json(&request.body)
                 .send();
             answer.await?.error_for_status()

@@ -1,21 +1,17 @@
 //! A task of the cluster that talks to a forge: it finds the newest commit, reads its checks, or sets the webhook.
 
-use std::time::Duration;
-
 use common::forge::Forge;
 use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
 use common::secret::Secret;
-use reqwest::{Client, Method, Response, StatusCode, redirect};
+use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::Value;
 
 use super::failed;
-use super::fetch::REQUEST_VARIABLE;
+use super::fetch::{REQUEST_VARIABLE, forge_client};
 use crate::error::CommandResult;
 use crate::projects::source::{Credentials, RemoteRevision};
 use crate::terminal::output::Output;
 
-/// The time limit of one request.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// The entries of a page, which every forge allows, and the most pages of a list.
 const PAGE_LENGTH: usize = 50;
 const PAGES_MAX: usize = 40;
@@ -112,12 +108,7 @@ struct ForgeApi<'a> {
 impl<'a> ForgeApi<'a> {
     /// Tries the kinds of forges, unless the repository's is known.
     async fn find(repository: &'a FetchTask) -> Result<Self, ForgeError> {
-        // A redirect could take the token to another host.
-        let client = Client::builder()
-            .timeout(TIMEOUT)
-            .redirect(redirect::Policy::none())
-            .user_agent("paasmaker")
-            .build()?;
+        let client = forge_client()?;
         let api_of = |forge: Forge| {
             let url = forge.api_of(&repository.url).ok_or(ForgeError::Unknown)?;
             let (client, token) = (client.clone(), repository.keys.password.as_ref());
