@@ -200,3 +200,34 @@ fn reference_in_the_manual_matches_the_help() {
         "run `PM_TEST_UPDATE=1 scripts/test -p paasmaker reference_in`"
     );
 }
+
+#[test]
+fn examples_in_the_manual_use_only_verbs_and_flags_that_exist() {
+    use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
+    let (mut checked, mut wrong) = (0, Vec::new());
+    for (path, page) in crate::embedded_manual::MANUAL.pages() {
+        let blocks = page
+            .split("```sh\n")
+            .skip(1)
+            .filter_map(|rest| rest.split("```").next());
+        for line in blocks
+            .flat_map(str::lines)
+            .filter(|line| line.starts_with("pm "))
+        {
+            let command = [" #", " >", " <", " |", " \\"]
+                .iter()
+                .fold(line, |line, end| line.split(end).next().unwrap());
+            let words = common::launch::words(command).unwrap();
+
+            let error = Arguments::read(words.into_iter().map(OsString::from)).err();
+
+            checked += 1;
+            wrong.extend(
+                error
+                    .filter(|error| matches!(error.kind(), InvalidSubcommand | UnknownArgument))
+                    .map(|_| (path, line)),
+            );
+        }
+    }
+    assert!(checked > 200 && wrong.is_empty(), "{checked}: {wrong:#?}");
+}

@@ -5,6 +5,7 @@ mod languages;
 mod recipes;
 mod rented;
 pub(crate) mod servers;
+mod walkthroughs;
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,0 +1,129 @@
+//! The two walk-throughs of the manual, with the commands as their pages have them.
+
+use std::fs;
+
+use anyhow::{Context as _, Result};
+use integration::{TestApp, eventually};
+use testing::{need, require};
+
+use super::servers::{Servers, System};
+use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
+
+const PRODUCTION: &str = include_str!("../../../../docs/start/production.md");
+const DEAD_SERVER: &str = include_str!("../../../../docs/operations/dead-server.md");
+const PASSWORD: &str = "four quite unrelated words";
+
+/// The commands of a page. The test's servers need no packages, and know their user.
+fn commands(page: &str) -> impl Iterator<Item = String> {
+    let lines = page.lines().filter(|line| line.starts_with("pm "));
+    lines.map(|line| {
+        line.replace("root@", "")
+            .replace("pm up", "pm up --minimal")
+    })
+}
+
+/// Sends a form to the console, as a person's browser would.
+async fn send_form(servers: &Servers, path: &str, fields: &[&str]) -> Result<String> {
+    let origin = format!("https://{}", servers.port(1, 4250));
+    let fields: Vec<String> = fields
+        .iter()
+        .map(|field| format!("--data-urlencode '{field}'"))
+        .collect();
+    let curl = format!(
+        "curl --fail-with-body --silent --insecure --noproxy '*' --header 'Origin: {origin}'"
+    );
+    servers
+        .run(&format!("{curl} {} {origin}{path}", fields.join(" ")))
+        .await
+}
+
+/// The word that follows a text.
+fn word_after<'a>(output: &'a str, text: &str) -> Result<&'a str> {
+    let (_, rest) = output
+        .split_once(text)
+        .with_context(|| format!("no `{text}` in {output}"))?;
+    Ok(rest.split([' ', '\n', ',']).next().unwrap_or_default())
+}
+
+async fn go_to_production(servers: &Servers) -> Result<()> {
+    let buckets = servers.directory().join("buckets");
+    fs::create_dir_all(buckets.join("backups"))?;
+    let bucket = serve_at(&buckets, servers.network.observer()).await?;
+    for command in commands(PRODUCTION) {
+        let line = match command.split(' ').take(3).collect::<Vec<_>>()[..] {
+            [_, "cluster", "bucket"] => {
+                let command = command.replace("NAME", ACCESS_KEY);
+                format!(
+                    "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | {command} --endpoint http://{bucket}"
+                )
+            }
+            [_, "notify", _] => format!("echo http://{bucket}/hook | {command}"),
+            _ => command,
+        };
+        let output = servers.run(&line).await?;
+        if line.starts_with("pm up") {
+            let invitation = format!("invitation={}", word_after(&output, "/invitation#")?);
+            send_form(
+                servers,
+                "/invitation",
+                &[
+                    &invitation,
+                    &format!("password={PASSWORD}"),
+                    &format!("again={PASSWORD}"),
+                ],
+            )
+            .await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<()> {
+    require(&[need::POSTGRES, need::BUSYBOX]);
+    let servers = Servers::boot_with(4, System::WithPrograms).await?;
+    let shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
+    shop.file("index.html", "open")?;
+    servers
+        .run(&format!("cp -r {} shop", shop.argument()?))
+        .await?;
+    let sql = async |statement: &str| {
+        servers
+            .run(&format!(
+                "pm run shop -- sh -c 'psql \"$DATABASE_URL\" -qAtc \"{statement}\"'"
+            ))
+            .await
+    };
+
+    go_to_production(&servers).await?;
+    sql("CREATE TABLE orders AS SELECT 4711").await?;
+    servers.network.cut_power(&[2])?;
+    eventually("the cluster has noticed", || async {
+        servers.run("pm node list | grep 'two.*down'").await.ok()
+    })
+    .await?;
+    for command in commands(DEAD_SERVER) {
+        let output = servers.try_run(&command).await?;
+        if let Ok(number) = word_after(&output.stderr, "/approvals/") {
+            let fields = ["name=admin", &format!("password={PASSWORD}"), "code="];
+            send_form(&servers, &format!("/approvals/{number}"), &fields).await?;
+            servers.run(&command).await?;
+        } else if command != "pm cluster status" {
+            output.success()?;
+        }
+    }
+
+    servers
+        .serves(
+            4,
+            (&format!("web.shop.default.{}", servers.hostname(1)), "/"),
+            "open",
+        )
+        .await?;
+    assert!(sql("SELECT * FROM orders").await?.contains("4711"));
+    eventually("the cluster has no problem", || async {
+        servers.run("pm cluster status").await.ok()
+    })
+    .await?;
+    Ok(())
+}
