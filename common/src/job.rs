@@ -180,12 +180,6 @@ impl Job {
         }
     }
 
-    /// True for a deletion that begins with backups. Its step `package` makes them.
-    #[must_use]
-    pub fn has_final_backups(&self) -> bool {
-        self.kind == JobKind::Delete && self.steps.iter().any(|step| step.name == StepName::Package)
-    }
-
     /// True for a deployment that stops the application and backs it up, in its step `package`.
     #[must_use]
     pub fn is_safe_update(&self) -> bool {

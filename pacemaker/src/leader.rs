@@ -1,7 +1,7 @@
 //! The leader's loop: receive reports, plan, propose.
 //!
 //! ```text
-//! reports ──► Sightings ──plan(state, sightings, now)──► Act ──► the log ──► apply ──► (again)
+//! reports ──► NodeReports ──plan(state, reports, now)──► Act ──► the log ──► apply ──► (again)
 //! ```
 //! Owns the [`NodeReports`]. It plans when a report says something new, when an applied command has changed the state,
 //! when the planner's deadline passes, and every [`TICK_INTERVAL`]. Several reasons at once cause one pass. While
@@ -56,7 +56,7 @@ const IDLE_DELAY: Duration = Duration::from_millis(5);
 
 /// How long a report may look for a leader; the next report comes soon.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the sightings may take, while a person waits.
+/// How long the reports may take, while a person waits.
 const NODE_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cloneable handle to the leader's loop, which runs here or on the pacemaker that leads.
@@ -67,7 +67,7 @@ pub(crate) struct Leader {
     received: Arc<ReceivedReports>,
 }
 
-/// Why a report was not received, or the sightings could not be read.
+/// Why a report was not received, or the reports could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ReportError {
     /// The loop has ended: the role is stopping.
@@ -129,7 +129,7 @@ impl Leader {
         }
     }
 
-    /// A copy of the sightings here. Fails unless this pacemaker leads.
+    /// A copy of the reports here. Fails unless this pacemaker leads.
     pub(crate) async fn local_reports(&self) -> Result<NodeReports, ReportError> {
         if !self.proposer.status().is_leader {
             return Err(ReportError::NoLeader);
@@ -312,9 +312,7 @@ impl LeaderLoop {
                         ..self.reports.reports.clone()
                     };
                     if reply.send(reports).is_err() {
-                        tracing::debug!(
-                            "dropped a copy of the sightings: the request was cancelled"
-                        );
+                        tracing::debug!("dropped a copy of the reports: the request was cancelled");
                     }
                 }
             }

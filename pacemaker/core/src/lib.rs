@@ -1,7 +1,7 @@
 //! The functional core: every decision, as plain synchronous functions over plain data.
 //!
 //! ```text
-//! Command ──apply──► State ──plan(sightings, now)──► Vec<Action> ──► Command::Act ──► the log
+//! Command ──apply──► State ──plan(reports, now)──► Vec<Action> ──► Command::Act ──► the log
 //!                      │
 //!                      ├──routes()──────► RoutingTable   (routers)
 //!                      └──assignment()──► Assignment     (hearts)

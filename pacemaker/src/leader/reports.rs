@@ -14,7 +14,7 @@ use pacemaker_core::node_reports::{NodeReport, NodeReports};
 /// starved, or its clock was set. That is three missed passes.
 const STALL_LIMIT: Span = Span(1_500);
 
-/// The sightings, and what is needed to keep late reports out of them.
+/// The newest reports, and what is needed to keep late reports out of them.
 #[derive(Debug, Default)]
 pub(super) struct LatestReports {
     pub(super) reports: NodeReports,
