@@ -7,7 +7,7 @@ use super::{Forge, STATUS_NAME};
 use crate::time::Span;
 
 /// How long a commit waits for its first check. CI systems announce theirs within seconds.
-pub const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
+const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
 /// How long a check may take before it counts as failed: longer than most CI systems allow a job.
 const CHECK_TIMEOUT: Span = Span::seconds(2 * 3_600);
 /// The checks that a message names, and the length of each name.
@@ -80,9 +80,10 @@ impl Checks {
         }
     }
 
-    /// The verdict on a commit that has waited this long, and may wait `first_check_wait` for its first check.
+    /// The verdict on a commit that has waited this long. Passed checks count only after `least_wait`, because a quick
+    /// one can end before a slow one is listed.
     #[must_use]
-    pub fn verdict(&self, waited: Span, first_check_wait: Span) -> Verdict {
+    pub fn verdict(&self, waited: Span, least_wait: Span) -> Verdict {
         let list = |names: &[String]| {
             let mut names = names.to_vec();
             names.sort_unstable();
@@ -90,7 +91,10 @@ impl Checks {
             names.join(", ")
         };
         match (&self.failed[..], &self.pending[..]) {
-            ([], []) if self.has_passed || waited >= first_check_wait => Verdict::Deploy,
+            ([], []) if self.has_passed && waited < least_wait => {
+                Verdict::Wait("any that have not started".to_owned())
+            }
+            ([], []) if self.has_passed || waited >= FIRST_CHECK_WAIT => Verdict::Deploy,
             ([], pending) if waited < CHECK_TIMEOUT => Verdict::Wait(list(pending)),
             ([], pending) => Verdict::TimedOut(list(pending)),
             (failed, _) => Verdict::Failed(list(failed)),
@@ -107,7 +111,7 @@ mod tests {
     fn verdict(entries: &[Value], minutes: u64) -> Verdict {
         let mut checks = Checks::default();
         entries.iter().for_each(|entry| checks.add(entry));
-        checks.verdict(Span::seconds(minutes.saturating_mul(60)), FIRST_CHECK_WAIT)
+        checks.verdict(Span::seconds(minutes.saturating_mul(60)), Span::seconds(30))
     }
 
     #[test]
@@ -123,7 +127,8 @@ mod tests {
             Verdict::Wait(String::new())
         );
         assert_eq!(verdict(std::slice::from_ref(&own), 2), Verdict::Deploy);
-        assert_eq!(verdict(&[own, passed.clone(), allowed], 0), Verdict::Deploy);
+        assert_ne!(verdict(std::slice::from_ref(&passed), 0), Verdict::Deploy);
+        assert_eq!(verdict(&[own, passed.clone(), allowed], 1), Verdict::Deploy);
         assert_eq!(
             verdict(&[passed, queued.clone()], 119),
             Verdict::Wait("test".into())

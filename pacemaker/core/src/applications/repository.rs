@@ -142,7 +142,13 @@ impl LogCommand for ConnectRepository {
         }
         let workspace = workspace.id;
         let known = state.application_by_name(workspace, &self.application);
-        let repository = self.repository.clone().map(Box::new);
+        let mut repository = self.repository.clone().map(Box::new);
+        if let Some(repository) = &mut repository
+            && repository.watch.is_active()
+        {
+            // A look that is under way has the old settings.
+            repository.watch.changed = change.index();
+        }
         match (
             known.map(|known| (known.id, known.has_only_repository())),
             repository,
@@ -256,7 +262,7 @@ impl LogCommand for RecordFetch {
             return Ok(Outcome::Done);
         }
         if self.pull_request == BRANCH {
-            repository.watch.note_fetch(&self.fetched, ended, index);
+            repository.note_fetch(&self.fetched, ended, index);
         }
         let failure = self.failure.as_ref();
         repository.fetches.push(FetchRecord {

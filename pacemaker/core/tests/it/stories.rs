@@ -42,6 +42,7 @@ mod toolchains;
 mod updates;
 mod upgrades;
 mod users;
+mod watches;
 mod weights;
 mod workers;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::forge::checks::{FIRST_CHECK_WAIT, Verdict};
+use common::forge::checks::Verdict;
 use common::id::ApplicationId;
 use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
 use common::secret::Secret;
@@ -75,12 +75,17 @@ impl RepositoryWatches {
             (None, Some(commit)) if watch.waits_for_checks => {
                 let known = watch.head.as_ref().filter(|head| head.commit == commit);
                 let waited = known.map_or(Span(0), |head| now.since(head.seen));
-                Ok((commit, result.checks.verdict(waited, FIRST_CHECK_WAIT)))
+                Ok((
+                    commit,
+                    result
+                        .checks
+                        .verdict(waited, Span::seconds(CHECKS.get().as_secs())),
+                ))
             }
             (None, Some(commit)) => Ok((commit, Verdict::Deploy)),
             (error, _) => Err(error.unwrap_or_default().why),
         };
-        let usual = if outcome.is_ok() {
+        let mut usual = if outcome.is_ok() {
             Duration::ZERO
         } else {
             CHECKS.get()
@@ -96,6 +101,7 @@ impl RepositoryWatches {
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
         {
             tracing::debug!(application = %id, %error, "could not record a look at a repository: the next one follows");
+            usual = CHECKS.get();
         }
         result
             .retry_after

@@ -26,6 +26,8 @@ use crate::transition::Transition;
 
 /// How long looks may fail before the channels are told. Forges are down for minutes now and then.
 const FAILURE_TOLERATED: Span = Span::seconds(3_600);
+/// How often polls repeat a fetch that got no commit. The cause may also be the commit itself, such as its size.
+const FETCH_RETRIES: usize = 3;
 
 /// Records what a look at a repository has found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,24 +171,6 @@ impl Watch {
         self.polls || self.waits_for_checks
     }
 
-    /// Remembers a commit that was fetched, whatever became of it.
-    pub(super) fn note_fetch(&mut self, fetched: &Fetched, seen: Timestamp, index: Generation) {
-        if let Some(revision) = &fetched.revision
-            && self.is_active()
-        {
-            let (commit, verdict) = (revision.commit.clone(), Verdict::Deploy);
-            (self.head, self.failing, self.changed) = (
-                Some(Head {
-                    commit,
-                    seen,
-                    verdict,
-                }),
-                None,
-                index,
-            );
-        }
-    }
-
     /// True once the looks have failed for too long.
     pub(crate) fn has_failed(&self, now: Timestamp) -> bool {
         self.failing
@@ -196,6 +180,36 @@ impl Watch {
 }
 
 impl Repository {
+    /// Remembers the commit of a fetch of the branch, whatever became of it. If the fetch got none, as when the forge
+    /// was down, the next look finds the commit again.
+    pub(super) fn note_fetch(&mut self, fetched: &Fetched, seen: Timestamp, index: Generation) {
+        if !self.watch.is_active() {
+            return;
+        }
+        let earlier = self
+            .fetches
+            .iter()
+            .rev()
+            .filter(|fetch| fetch.pull_request == BRANCH);
+        let failures = earlier
+            .take_while(|fetch| fetch.fetched.revision.is_none())
+            .count();
+        let watch = &mut self.watch;
+        match &fetched.revision {
+            Some(revision) => {
+                let (commit, verdict) = (revision.commit.clone(), Verdict::Deploy);
+                watch.head = Some(Head {
+                    commit,
+                    seen,
+                    verdict,
+                });
+                (watch.failing, watch.changed) = (None, index);
+            }
+            None if failures < FETCH_RETRIES => watch.head = None,
+            None => {}
+        }
+    }
+
     /// Only what the user has chosen.
     pub(crate) fn settings(&self) -> Self {
         let watch = Watch {

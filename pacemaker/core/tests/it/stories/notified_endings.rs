@@ -8,7 +8,7 @@ use pacemaker_core::command::{Command, ConnectRepository, RecordFetch};
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::limits::{FETCHES_KEPT, JOBS_PER_APPLICATION_MAX};
 use pacemaker_core::notifications::Traffic;
-use pacemaker_core::records::repositories::{BRANCH, Repository};
+use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
 
@@ -75,6 +75,26 @@ fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
     assert!(!world.state.is_undecided(cause, &served_elsewhere));
 }
 
+pub(super) fn connect(world: &mut World, application: ApplicationId, watch: Watch) {
+    let repository = Repository {
+        folder: common::repository::ProjectFolder::default(),
+        url: "https://git.test/hello".to_owned(),
+        branch: None,
+        has_previews: true,
+        secrets: Sealed(String::new()),
+        wanted: BTreeMap::new(),
+        fetches: Vec::new(),
+        watch,
+        has_private_previews: false,
+    };
+    let connect = Command::ConnectRepository(ConnectRepository {
+        workspace: WorkspaceStub::parse("default").unwrap(),
+        application: world.state.applications()[&application].name.clone(),
+        repository: Some(repository),
+    });
+    world.apply(&connect).unwrap();
+}
+
 fn fetch(world: &mut World, application: ApplicationId, pull_request: u64, failure: Option<&str>) {
     let command = Command::RecordFetch(RecordFetch {
         error: None,
@@ -93,23 +113,7 @@ fn a_failed_fetch_is_reported_until_the_branch_is_fetched_again() {
     let mut world = World::new(314, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let channel = subscribe(&mut world, Scope::Cluster);
-    let repository = Repository {
-        folder: common::repository::ProjectFolder::default(),
-        url: "https://git.test/hello".to_owned(),
-        branch: None,
-        has_previews: true,
-        secrets: Sealed(String::new()),
-        wanted: BTreeMap::new(),
-        fetches: Vec::new(),
-        watch: pacemaker_core::records::repositories::Watch::default(),
-        has_private_previews: false,
-    };
-    let connect = Command::ConnectRepository(ConnectRepository {
-        workspace: WorkspaceStub::parse("default").unwrap(),
-        application: world.state.applications()[&application].name.clone(),
-        repository: Some(repository),
-    });
-    world.apply(&connect).unwrap();
+    connect(&mut world, application, Watch::default());
 
     fetch(&mut world, application, BRANCH, Some("access denied"));
     for _ in 0..FETCHES_KEPT {

@@ -1,0 +1,78 @@
+//! The cluster looks at a repository for new commits.
+
+use common::forge::checks::Verdict;
+use common::id::{ApplicationId, Generation};
+use common::repository::Fetched;
+use pacemaker_core::command::{Command, RecordFetch, RecordLook};
+use pacemaker_core::records::repositories::{BRANCH, Watch};
+
+use super::hello;
+use super::notified_endings::connect;
+use crate::world::World;
+
+fn polling() -> Watch {
+    Watch {
+        polls: true,
+        ..Watch::default()
+    }
+}
+
+/// Records a look that has found a commit. Returns the fetch that is then pending.
+fn look(world: &mut World, application: ApplicationId, began: Generation) -> Option<Generation> {
+    let outcome = Ok(("c0ffee".to_owned(), Verdict::Deploy));
+    let look = RecordLook {
+        application,
+        began,
+        forge: None,
+        outcome,
+    };
+    world.apply(&Command::RecordLook(look)).unwrap();
+    let wanted = &world.state.repository(application).unwrap().wanted;
+    wanted.get(&BRANCH).map(|fetch| fetch.asked)
+}
+
+#[test]
+fn polls_repeat_a_fetch_that_got_no_commit_but_not_forever() {
+    let mut world = World::new(315, 1);
+    let application = world.deploy_ok(&hello(1)).application;
+    connect(&mut world, application, polling());
+    let mut fetches = 0;
+
+    for _ in 0..10 {
+        let began = world.state.applied();
+        let Some(asked) = look(&mut world, application, began) else {
+            continue;
+        };
+        let failed = RecordFetch {
+            error: None,
+            application,
+            pull_request: BRANCH,
+            asked,
+            fetched: Fetched::default(),
+            failure: Some("502 Bad Gateway".to_owned()),
+        };
+        world.apply(&Command::RecordFetch(failed)).unwrap();
+        fetches += 1;
+    }
+
+    assert_eq!(fetches, 4);
+}
+
+#[test]
+fn look_that_began_before_a_reconnection_deploys_nothing() {
+    let mut world = World::new(316, 1);
+    let application = world.deploy_ok(&hello(1)).application;
+    connect(&mut world, application, polling());
+    let began = world.state.applied();
+
+    connect(
+        &mut world,
+        application,
+        Watch {
+            waits_for_checks: true,
+            ..polling()
+        },
+    );
+
+    assert_eq!(look(&mut world, application, began), None);
+}
