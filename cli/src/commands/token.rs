@@ -109,14 +109,16 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
     let view = connection.change(&CREATE, (), &request, &action).await?;
     let created = TokenOutput { token, view };
     let url = connection.public_url().await;
-    connection.print(&created, |TokenOutput { token, view }| {
-        format!(
-            "{token}\n\nThis is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {url} --token-stdin\n",
-            view.name,
-            view.role,
-            scope(view),
-        )
-    })
+    // Scripts capture the standard output, so it has only the token.
+    connection.print(&created, |created| created.token.clone())?;
+    let view = &created.view;
+    connection.inform(&format!(
+        "This is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {url} --token-stdin",
+        view.name,
+        view.role,
+        scope(view),
+    ));
+    Ok(())
 }
 
 async fn revoke(connection: &Connection, name: &str) -> CommandResult {

@@ -174,7 +174,7 @@ impl Gate {
         };
         if let Err(failure) = self.authorize(&caller, &parts.path).await {
             tracing::warn!(
-                ?caller,
+                caller = caller.author().map(|author| author.name),
                 method = parts.method,
                 route = self.route,
                 "refused a request: the caller has no right to it"
@@ -301,7 +301,7 @@ impl Gate {
             return Ok(caller);
         }
         tracing::warn!(
-            ?caller,
+            caller = caller.author().map(|author| author.name),
             route = self.route,
             "refused a node that is not a pacemaker"
         );
