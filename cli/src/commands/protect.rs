@@ -133,6 +133,14 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points: usize)
         application.name,
         approvers.join(", ")
     );
+    for service in &application.services {
+        if let Some(owner) = &service.of {
+            text += &format!(
+                "`{}` belongs to `{owner}`, and is protected only if `{owner}` is.\n",
+                service.name
+            );
+        }
+    }
     for request in view
         .requests
         .iter()

@@ -94,6 +94,7 @@ mod packaging;
 mod projects;
 #[cfg(test)]
 mod protection;
+#[cfg(test)]
 mod readme;
 #[cfg(test)]
 mod releases;

@@ -5,11 +5,12 @@ mod mcp;
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, ensure};
-use common::api::protection::{APPROVE, REQUESTS, VIEW};
+use common::api::protection::{APPROVE, REQUESTS, SET_APPROVERS, VIEW};
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
-use common::api::{NoQuery, recovery};
+use common::api::{NoQuery, recovery, workspaces};
 use common::digest::Digest;
 use common::secret::Secret;
+use common::workspace::PREVIEW_OF;
 use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
 use testing::{need, require};
@@ -278,10 +279,66 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     approve(&dev, PASSWORD).await?;
     assert!(!waits(invite).await? && waits(invite).await?);
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
+    assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);
+    assert!(waits("app publish shop --to other --yes").await?);
+    let unnamed = send(&dev, "put", SET_APPROVERS.path, &json!([["omar"]])).await?;
+    assert_eq!(unnamed["code"], "body_invalid");
     attempt(&dev, "protect blog --approver mallory")
         .await?
         .failure()?;
     pm_line(&dev, "app delete blog --yes").await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn archive_of_an_idle_database_reaches_the_newest_point() -> Result<()> {
+    let dev = shop_with_data().await?;
+    protect(&dev, "shop").await?;
+    let (id, client) = (dev.application("shop").await?.id, dev.client()?);
+    let names = (id, "db".parse()?);
+
+    run(&dev, "true").await?;
+
+    let point = client.get(&VIEW, id, &NoQuery {}).await?.points.remove(0);
+    assert_eq!(point.services[&names.1], None);
+    eventually("the archive has the point", || async {
+        let archive = client
+            .get(&recovery::ARCHIVE, names.clone(), &NoQuery {})
+            .await
+            .ok()?;
+        (archive.windows.last()?.until >= point.at).then_some(())
+    })
+    .await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn protected_application_outlives_the_preview_whose_workspace_it_is_in() -> Result<()> {
+    require(&[need::BUSYBOX]);
+    let dev = DevProcess::start().await?;
+    deploy(
+        &dev,
+        &TestApp::command("shop", "busybox httpd -f -p %(port)d")?,
+    )
+    .await?;
+    protect(&dev, "shop").await?;
+    pm_line(&dev, "workspace create other").await?;
+
+    for workspace in ["default", "other"] {
+        let tags = json!({ "tags": { PREVIEW_OF: 999 } });
+        let path = format!("/v1/workspaces/{workspace}/settings");
+        let response = send(&dev, workspaces::CHANGE.method.as_str(), &path, &tags).await?;
+        assert!(response["code"].is_null(), "{response}");
+    }
+
+    eventually("the other workspace is removed", || async {
+        let listed = pm_line(&dev, "workspace list").await.ok()?.stdout;
+        (!listed.contains("other")).then_some(())
+    })
+    .await?;
+    assert_eq!(dev.application("shop").await?.job, None);
     dev.mark_passed();
     Ok(())
 }

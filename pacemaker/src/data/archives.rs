@@ -148,7 +148,9 @@ impl Archiver {
             runner.read_index(key).await?;
             task.indexed = Some(Vec::new());
         }
-        let extended = runner.extend(key, &reader, None).await;
+        // Otherwise, the archive of an idle database would end before the point.
+        let point = runner.context.read(|state| state.newest_point(key.0));
+        let extended = runner.extend(key, &reader, point).await;
         // Before a base backup, which may take hours: merged files are deleted meanwhile.
         runner.write_index(key, &mut task.indexed).await?;
         let now = runner.context.replica.now();

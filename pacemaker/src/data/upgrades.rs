@@ -126,6 +126,11 @@ impl BackupRunner {
         match upgrade.step {
             UpgradeStep::Check => {
                 replica.wait_for(is_idle).await;
+                // The upgrade ends the chain, which must reach the point that was made for it.
+                if let Some(point) = replica.read(|state| state.newest_point(serves.application)) {
+                    let key = (serves.application, serves.service.clone());
+                    self.archive_until(&key, point).await?;
+                }
                 let output = match upgrade.fetches {
                     Some(major) => {
                         self.server_task(server, "check-to", &[major.into()])

@@ -75,7 +75,8 @@ impl DiskSpace {
 }
 
 /// True for commands that a full disk must not prevent: those that end or remove something, those with which the
-/// leader carries out earlier decisions, those that notify users, and those that let them save or delete their own data.
+/// leader carries out earlier decisions, those that notify users, and those that let them save or delete their own data,
+/// protected or not.
 fn is_essential(command: &Command) -> bool {
     match command {
         Command::Once(Once { command, .. }) => is_essential(command),
@@ -105,6 +106,11 @@ fn is_essential(command: &Command) -> bool {
         | Command::RecordIncidents(_)
         | Command::RecordDelivery(_)
         | Command::StartRun(_)
+        | Command::AskApproval(_)
+        | Command::DecideApproval(_)
+        | Command::UseApproval(_)
+        | Command::MarkPoint(_)
+        | Command::Protect(_)
         | Command::RecordTransfer(_)
         | Command::ForgetPackages(_) => true,
         _ => false,

@@ -45,6 +45,14 @@ pub(super) async fn run(
         let error = failed(format!("its archive does not contain {}", local(to)));
         return Err(error.next(format!("choose a time {}", describe(&archive.windows))));
     }
+    // Restoring lost data may need an approval, which covers only a repetition with the same backup.
+    let done = archive.recovery.filter(|recovery| recovery.to == to);
+    if let Some(number) = done.and_then(|recovery| recovery.backup)
+        && service.missing.is_some()
+        && service.backups.iter().any(|backup| backup.number == number)
+    {
+        return Ok(number);
+    }
     let request = RecoverRequest { to };
     connection
         .change(&RECOVER, names.clone(), &request, &action)

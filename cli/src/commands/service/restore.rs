@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use common::api::ProblemCode;
 use common::api::applications::ServiceView;
 use common::api::data_copies::DataCopy;
 use common::api::services::{BackupView, Origin, RestoreRequest};
@@ -242,7 +243,14 @@ pub(super) async fn replace(
         &request,
         &action,
     )
-    .await?;
+    .await
+    .map_err(|error| {
+        // `--file` and `--to` would make another backup, which the approval does not cover.
+        if error.code != ProblemCode::ApprovalRequired.as_str() {
+            return error;
+        }
+        error.next(format!("then name the data with `--backup {backup}`"))
+    })?;
 
     let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
     let result =

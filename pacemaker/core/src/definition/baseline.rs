@@ -169,6 +169,10 @@ impl Baseline {
         if state.is_being_published(application.id) {
             wanted.domains.clear();
             wanted.stopped = self.running.stopped.or(Some(Stopped::Background));
+            if application.protection.is_some() {
+                let text = "its domains go to the copy, which does not get its protection";
+                effects.push(Effect::note(text, Some(Risk::LosesData)));
+            }
             let copied = state.copied_services(application);
             if !copied.is_empty() {
                 effects.push(Effect::note(

@@ -105,6 +105,7 @@ impl Application {
                     && (is_full || is_same(last) && at.since(last.at) < RECENT_BACKUP) =>
             {
                 last.before.push(before);
+                last.before.dedup();
                 last.before.truncate(OPERATIONS_LISTED);
             }
             Some(_) | None => points.push(ReturnPoint {
@@ -154,6 +155,8 @@ impl State {
                 recent.filter(|backup| now.since(backup.at) <= RECENT_BACKUP)
             {
                 ready.insert(service.clone(), Some(backup.number));
+            } else if recent.is_some() && self.is_out_of_reach(application, service) {
+                // Its data no longer changes.
             } else if let Some(reason) = self.backup_obstacle(application, service, now) {
                 return PointReadiness::Impossible(format!(
                     "could not back up `{service}`: {reason}"
@@ -171,6 +174,13 @@ impl State {
             Some(service) => PointReadiness::Busy(service),
             None => PointReadiness::Ready(ready),
         }
+    }
+
+    /// The time of an application's newest point, which the archives of its services must reach.
+    #[must_use]
+    pub fn newest_point(&self, id: ApplicationId) -> Option<Timestamp> {
+        let protection = self.applications.get(&id)?.protection.as_ref()?;
+        protection.points.last().map(|point| point.at)
     }
 
     /// False for a service that has no backups, for a cache, and for one that no release has used yet.
@@ -191,6 +201,12 @@ impl State {
                     .any(|used| used.name == *service)
             });
         was_used && !is_cache && self.check_backed_up(application, service).is_ok()
+    }
+
+    /// True for a service that was detached so long ago that no release has its credentials.
+    fn is_out_of_reach(&self, application: &Application, service: &ServiceName) -> bool {
+        self.check_not_lost(application, service).is_ok()
+            && !self.can_back_up(application.id, service)
     }
 
     fn is_archiving(&self, id: ApplicationId, service: &ServiceName, now: Timestamp) -> bool {

@@ -40,7 +40,8 @@ impl Duty for AbandonedPreviews {
 
     fn due(&mut self, state: &State) -> Vec<(WorkspaceStub, WorkspaceStub)> {
         let workspaces = state.workspaces().into_iter();
-        let abandoned = workspaces.filter(|one| {
+        let unprotected = workspaces.filter(|workspace| !has_protected(state, &workspace.stub));
+        let abandoned = unprotected.filter(|one| {
             let owner = one.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
             let mut previews = state
                 .applications()
@@ -219,6 +220,9 @@ impl Repositories {
 
     /// Deletes a workspace with everything in it, one step at a time.
     pub(super) async fn remove_workspace(&self, stub: &WorkspaceStub) -> Result<(), RetryReason> {
+        if self.context.read(|state| has_protected(state, stub)) {
+            return Ok(());
+        }
         let found = self.context.read(|state| {
             let mut workspaces = state.workspaces().into_iter();
             let workspace = workspaces.find(|one| one.stub == *stub)?.id;
@@ -275,6 +279,14 @@ impl Repositories {
         }
         Err(RetryReason::Removing)
     }
+}
+
+/// True if a workspace has a protected application. Users can put one into that of a preview, or tag theirs as one.
+fn has_protected(state: &State, stub: &WorkspaceStub) -> bool {
+    let mut protected = state.protected();
+    protected.any(|application| {
+        state.workspace_scope(stub) == Some(Scope::Workspace(application.workspace))
+    })
 }
 
 /// The name of a pull request's workspace: `shop-pr-12`, or `shop-test-pr-12` for the application in workspace `test`.

@@ -99,7 +99,8 @@ impl Guard {
                 needs.points = request.application().map(reach).unwrap_or_default();
             }
             Policy::Waits(subject) => {
-                needs.approval = api.read(|state| request.concerns(subject, state));
+                let now = api.replica.now();
+                needs.approval = api.read(|state| request.concerns(subject, state, now));
             }
             Policy::Compared | Policy::Releases => {
                 let (before, after, comparison) =
@@ -179,6 +180,7 @@ impl Guard {
                 self.api.propose(Command::UseApproval(repetition)).await?;
             }
             Some((scope, reason)) => {
+                request.check_presentable()?;
                 let request = ApprovalRequest {
                     view: self.view(
                         request,
@@ -202,7 +204,7 @@ impl Guard {
         before: String,
     ) -> ApiResult<Result<String, String>> {
         let (api, mut changes) = (&self.api, self.api.replica.changes());
-        let is_stream = matches!(self.endpoint.body, BodyShape::Octets) || self.endpoint.waits;
+        let is_stream = matches!(self.endpoint.body, BodyShape::Octets);
         let deadline = Instant::now()
             + if is_stream {
                 STREAM_BACKUP_WAIT

@@ -11,11 +11,13 @@ use common::api::users::{self, InviteUser, SetRole};
 use common::digest::Digest;
 use common::frames::{FrameKind, frame};
 use common::id::{ApplicationId, TokenId, WorkspaceStub};
+use common::time::Timestamp;
 use common::user::UserName;
 use futures_util::{StreamExt as _, stream};
 use http::request::Parts;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
+use reqwest::Url;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -26,12 +28,12 @@ use crate::http::runs::first_frame;
 
 /// The members of a body that differ each time the same command is run, and do not change what it does.
 const VOLATILE: [&str; 3] = ["hash", "confirms", "terminal"];
-/// The members whose values approvers see. Others may be secret.
+/// The members whose values approvers see, besides all switches. Others may be secret.
 const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup empty \
-    plugin runtime version addresses";
+    plugin runtime version addresses address hostname port allow remove open close exempt application";
 /// The longest value that is shown, and the most.
 const DETAIL_MAX_CHARACTERS: usize = 200;
-const DETAILS_MAX: usize = 20;
+const DETAILS_MAX: usize = 50;
 
 /// A request whose body has been read as far as it says what to do.
 pub(super) struct GuardedRequest {
@@ -108,7 +110,12 @@ impl GuardedRequest {
     }
 
     /// If the request is about this subject, returns its scope and the reason why it waits.
-    pub(super) fn concerns(&self, subject: Subject, state: &State) -> Option<(Scope, String)> {
+    pub(super) fn concerns(
+        &self,
+        subject: Subject,
+        state: &State,
+        now: Timestamp,
+    ) -> Option<(Scope, String)> {
         let is_protected = |id| {
             (
                 Scope::Application(id),
@@ -142,9 +149,17 @@ impl GuardedRequest {
             Subject::Node => state
                 .has_protected_data(self.parameter("node")?)
                 .then(|| of_cluster("the node has data of a protected application")),
-            Subject::Approver => state
-                .is_approver(&self.user()?)
-                .then(|| of_cluster("this user is an approver")),
+            Subject::Approver => {
+                let user = self.user()?;
+                // Otherwise, a token could choose the password of a user who is about to become an approver.
+                let mut details = state.open_requests(now).flat_map(|open| &open.view.details);
+                let is_proposed = details.any(|detail| {
+                    let name = detail.strip_prefix("approvers: ");
+                    name.is_some_and(|name| name.parse().ok().as_ref() == Some(&user))
+                });
+                (is_proposed || state.is_approver(&user))
+                    .then(|| of_cluster("this user is an approver, or is about to become one"))
+            }
             Subject::Cluster => Some(of_cluster(
                 "it could be used to get around the protection of applications",
             )),
@@ -180,7 +195,7 @@ impl GuardedRequest {
         Digest::of(all.to_string().as_bytes())
     }
 
-    /// The parameters of the path, and the values of the body that are not secret.
+    /// The parameters of the path, the query, and the values of the body that are not secret.
     pub(super) fn details(&self) -> Vec<String> {
         let parameters = self
             .parameters
@@ -198,9 +213,22 @@ impl GuardedRequest {
                 .and_then(Value::as_str)
                 .map(|program| detail("program", program)),
         );
+        details.extend(self.parts.uri.query().map(|query| detail("options", query)));
         add_details("", &body, &mut details);
-        details.truncate(DETAILS_MAX);
         details
+    }
+
+    /// Refuses a request of which an approver would not see all that matters.
+    pub(super) fn check_presentable(&self) -> ApiResult<()> {
+        // Serde also reads a structure from an array, whose values have no names.
+        let is_unnamed = self.body::<Value>().is_some_and(|body| body.is_array());
+        if is_unnamed || self.details().len() > DETAILS_MAX {
+            let reason = format!(
+                "For an approval, the body must be an object with at most {DETAILS_MAX} values."
+            );
+            return Err(Failure::bad_request("body_invalid", reason));
+        }
+        Ok(())
     }
 }
 
@@ -212,17 +240,41 @@ fn add_details(name: &str, value: &Value, details: &mut Vec<String>) {
         Value::Array(values) => values
             .iter()
             .for_each(|value| add_details(name, value, details)),
+        Value::Bool(is_on) => details.push(detail(name, &is_on.to_string())),
         _ if value.is_null() || !SHOWN.split_whitespace().any(|shown| shown == name) => {}
         Value::String(text) => details.push(detail(name, text)),
         other => details.push(detail(name, &other.to_string())),
     }
 }
 
-/// Leaves out the login of a URL.
+/// Leaves out the login of a URL, and marks a value that is cut.
 fn detail(name: &str, value: &str) -> String {
-    let after_login = value
-        .rsplit_once('@')
-        .filter(|(before, _)| before.contains("://"));
-    let value = after_login.map_or(value, |(_, host)| host);
-    format!("{name}: {value:.DETAIL_MAX_CHARACTERS$}")
+    let without_login = Url::parse(value).ok().and_then(|mut url| {
+        url.set_username("").ok()?;
+        url.set_password(None).ok()?;
+        Some(url)
+    });
+    let value = without_login.as_ref().map_or(value, Url::as_str);
+    let is_cut = value.chars().count() > DETAIL_MAX_CHARACTERS;
+    let mark = if is_cut { "… (cut)" } else { "" };
+    format!("{name:.DETAIL_MAX_CHARACTERS$}: {value:.DETAIL_MAX_CHARACTERS$}{mark}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn approvers_see_the_real_host_of_a_url_but_not_its_login() {
+        for (url, shown) in [
+            ("https://laura:secret@a.example/", "https://a.example/"),
+            ("https://a.example@b.example/", "https://b.example/"),
+            (
+                "https://b.example/@a.example",
+                "https://b.example/@a.example",
+            ),
+        ] {
+            assert_eq!(detail("issuer", url), format!("issuer: {shown}"));
+        }
+    }
 }
