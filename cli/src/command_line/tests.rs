@@ -219,7 +219,7 @@ fn examples_in_the_manual_use_only_verbs_and_flags_that_exist() {
                 .fold(line, |line, end| line.split(end).next().unwrap());
             let words = common::launch::words(command).unwrap();
 
-            let error = Arguments::read(words.into_iter().map(OsString::from)).err();
+            let error = Arguments::read(words.into_iter().map(std::ffi::OsString::from)).err();
 
             checked += 1;
             wrong.extend(
