@@ -249,7 +249,7 @@ pub(crate) enum Verb {
     /// Get a message when something goes wrong: by email, or in a chat.
     #[command(subcommand)]
     Notify(notify::NotifyVerb),
-    /// Manage users, roles and tokens, and read the audit log.
+    /// Manage users, roles and tokens; the audit log, `logout`, and `mcp` for coding agents.
     #[command(subcommand)]
     User(user::UserVerb),
     /// Manage tokens for programs.

@@ -59,7 +59,7 @@ const SECTIONS: [(&str, &str); 5] = [
     ),
     ("Data and traffic", "service keep protect domain route"),
     ("Monitoring", "why top job notify console"),
-    ("Accounts", "login logout user workspace mcp"),
+    ("Accounts", "login user workspace"),
     ("Machines", "dev up cluster node agent"),
 ];
 
@@ -72,7 +72,7 @@ pub(super) const GROUPS: [(&str, &str); 7] = [
     ("service", "offer"),
     ("domain", "cert"),
     ("route", "access maintenance error-page"),
-    ("user", "token audit"),
+    ("user", "token audit logout mcp"),
     ("workspace", "usage registry"),
     ("cluster", "what-if runtime"),
 ];

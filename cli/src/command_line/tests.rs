@@ -214,7 +214,7 @@ fn examples_in_the_manual_use_only_verbs_and_flags_that_exist() {
             .flat_map(str::lines)
             .filter(|line| line.starts_with("pm "))
         {
-            let command = [" #", " >", " <", " |", " \\"]
+            let command = [" -- ", " &&", " #", " >", " <", " |", " \\"]
                 .iter()
                 .fold(line, |line, end| line.split(end).next().unwrap());
             let words = common::launch::words(command).unwrap();

@@ -7,7 +7,6 @@
 //! ```
 //! It depends only on files in the node's data directory, so it works while the agent is dead.
 
-mod idle_links;
 mod link;
 pub mod local;
 pub mod tunnel;
@@ -26,9 +25,9 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-pub use self::idle_links::IDLE_LIMIT;
-use self::idle_links::{IdleLinks, ReturnAddress, TunnelAddress};
 pub use self::link::Link;
+pub use self::link::idle::IDLE_LIMIT;
+use self::link::idle::{IdleLinks, ReturnAddress, TunnelAddress};
 use self::tunnel::TunnelRequest;
 use crate::cached_file::CachedFile;
 use crate::tls::{NodeIdentity, Tls};

@@ -7,10 +7,9 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result, ensure};
 use common::api::protection::{APPROVE, REQUESTS, SET_APPROVERS, VIEW};
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
-use common::api::{NoQuery, recovery, workspaces};
+use common::api::{NoQuery, recovery};
 use common::digest::Digest;
 use common::secret::Secret;
-use common::workspace::PREVIEW_OF;
 use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
 use testing::{need, require};
@@ -41,7 +40,7 @@ async fn attempt(dev: &DevProcess, line: &str) -> Result<PmOutput> {
 }
 
 /// Creates [`TOKEN`] and the user `laura`, and protects an application with her as its approver.
-async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
+pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
     let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
     dev.client()?
         .change(
@@ -280,6 +279,7 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     assert!(!waits(invite).await? && waits(invite).await?);
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
     assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);
+    pm_line(&dev, "workspace create other").await?;
     assert!(waits("app publish shop --to other --yes").await?);
     let unnamed = send(&dev, "put", SET_APPROVERS.path, &json!([["omar"]])).await?;
     assert_eq!(unnamed["code"], "body_invalid");
@@ -310,35 +310,6 @@ async fn archive_of_an_idle_database_reaches_the_newest_point() -> Result<()> {
         (archive.windows.last()?.until >= point.at).then_some(())
     })
     .await?;
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
-async fn protected_application_outlives_the_preview_whose_workspace_it_is_in() -> Result<()> {
-    require(&[need::BUSYBOX]);
-    let dev = DevProcess::start().await?;
-    deploy(
-        &dev,
-        &TestApp::command("shop", "busybox httpd -f -p %(port)d")?,
-    )
-    .await?;
-    protect(&dev, "shop").await?;
-    pm_line(&dev, "workspace create other").await?;
-
-    for workspace in ["default", "other"] {
-        let tags = json!({ "tags": { PREVIEW_OF: 999 } });
-        let path = format!("/v1/workspaces/{workspace}/settings");
-        let response = send(&dev, workspaces::CHANGE.method.as_str(), &path, &tags).await?;
-        assert!(response["code"].is_null(), "{response}");
-    }
-
-    eventually("the other workspace is removed", || async {
-        let listed = pm_line(&dev, "workspace list").await.ok()?.stdout;
-        (!listed.contains("other")).then_some(())
-    })
-    .await?;
-    assert_eq!(dev.application("shop").await?.job, None);
     dev.mark_passed();
     Ok(())
 }

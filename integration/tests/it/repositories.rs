@@ -267,6 +267,31 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
 }
 
 #[tokio::test]
+async fn protected_application_outlives_the_preview_next_to_it() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let forge = Forge::start(&dev).await?;
+    preview_with_data(&dev, &forge, "true").await?;
+    let project = forge.work_tree();
+    pm_line(
+        &dev,
+        &format!(
+            "deploy {} --as blog --workspace shop-pr-7",
+            project.display()
+        ),
+    )
+    .await?;
+    crate::protection::protect(&dev, "blog --workspace shop-pr-7").await?;
+
+    pm_line(&dev, "repository disconnect shop").await?;
+
+    integration::lasts(std::time::Duration::from_secs(6)).await;
+    let status = pm_line(&dev, "status blog --workspace shop-pr-7").await?;
+    assert!(status.stdout.contains("is protected"), "{}", status.stdout);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;

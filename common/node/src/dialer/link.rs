@@ -4,6 +4,8 @@
 //! So the bytes travel in frames, each with its length, and an empty frame ends one direction. When both directions
 //! have ended, the link is free for the next request. Any failure closes the link itself.
 
+pub(super) mod idle;
+
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -12,7 +14,7 @@ use tokio::io::{AsyncBufRead as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-use super::idle_links::ReturnAddress;
+use self::idle::ReturnAddress;
 
 const HEADER_BYTES: usize = size_of::<u16>();
 /// With its header, a frame fits into one record of TLS.

@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::idle_links::ReturnAddress;
 use super::link::Link;
+use super::link::idle::ReturnAddress;
 use super::{Destination, Stream};
 use crate::tls::{ExpectedPeer, Tls, peer_identity};
 

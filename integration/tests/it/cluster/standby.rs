@@ -221,9 +221,11 @@ async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Res
         Some(listed.stdout.lines().count())
     };
     let server = shop.cluster.network.processes(primary)?;
-    let gate = server
-        .iter()
-        .find(|process| process.command_line().contains("pm server"));
+    let gate = server.iter().find(|process| {
+        process
+            .command_line()
+            .starts_with("pm default/db.shop server")
+    });
     let gate = gate.context("the primary has a supervisor")?;
     eventually("the instance next to it has no relay", || async {
         direct().await.filter(|count| *count > 0)

@@ -38,8 +38,8 @@ const UNUSED: [(&str, &str); 7] = [
         "applications::DELETE_WITHOUT_BACKUP services::REMOVE_WITHOUT_BACKUP upgrades::DELETE_OLD_DATA",
     ),
     (
-        "A mistake can lock everyone out of the console.",
-        "cluster::FORGET_HOSTNAME users::SET_PROVIDER",
+        "A mistake can lock everyone out of the console, or out of approvals.",
+        "cluster::FORGET_HOSTNAME protection::SET_APPROVERS users::SET_PROVIDER",
     ),
 ];
 

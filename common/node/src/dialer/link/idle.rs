@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::link::Link;
+use super::Link;
 
 /// How long a link waits for its next use. Firewalls forget a silent connection only after minutes.
 pub const IDLE_LIMIT: Duration = Duration::from_secs(30);
@@ -24,11 +24,11 @@ const IDLE_MAX: usize = 128;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node, and the address of its tunnel.
-pub(super) type TunnelAddress = (NodeId, SocketAddr);
+pub(crate) type TunnelAddress = (NodeId, SocketAddr);
 
 /// The idle links of a process. Each thread has its own, because each worker of a router has its own runtime.
 #[derive(Clone, Debug, Default)]
-pub(super) struct IdleLinks(Arc<Mutex<LinksByThread>>);
+pub(crate) struct IdleLinks(Arc<Mutex<LinksByThread>>);
 
 type LinksByThread = HashMap<(ThreadId, TunnelAddress), Vec<IdleLink>>;
 
@@ -37,18 +37,18 @@ type IdleLink = (Link, oneshot::Sender<()>);
 
 /// Where a link belongs when its connection has ended.
 #[derive(Debug)]
-pub(super) struct ReturnAddress(pub(super) IdleLinks, pub(super) TunnelAddress);
+pub(crate) struct ReturnAddress(pub(crate) IdleLinks, pub(crate) TunnelAddress);
 
 impl IdleLinks {
     /// Takes the link that was used last.
-    pub(super) fn take(&self, tunnel: TunnelAddress) -> Option<Link> {
+    pub(crate) fn take(&self, tunnel: TunnelAddress) -> Option<Link> {
         let mut all = self.0.lock();
         let (link, _) = all.get_mut(&(thread::current().id(), tunnel))?.pop()?;
         Some(link)
     }
 
     /// Closes the links to a tunnel, because one of them has failed.
-    pub(super) fn forget(&self, tunnel: TunnelAddress) {
+    pub(crate) fn forget(&self, tunnel: TunnelAddress) {
         self.0.lock().remove(&(thread::current().id(), tunnel));
     }
 
@@ -69,7 +69,7 @@ impl IdleLinks {
 
 impl ReturnAddress {
     /// Ends the connection that a link carries, and keeps the link if nothing is left unread.
-    pub(super) fn recycle(self, mut link: Link) {
+    pub(crate) fn recycle(self, mut link: Link) {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
