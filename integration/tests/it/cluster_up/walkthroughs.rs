@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use integration::{TestApp, eventually};
 use testing::{need, require};
 
@@ -13,11 +13,12 @@ const PRODUCTION: &str = include_str!("../../../../docs/start/production.md");
 const DEAD_SERVER: &str = include_str!("../../../../docs/operations/dead-server.md");
 const PASSWORD: &str = "four quite unrelated words";
 
-/// The commands of a page. The test's servers need no packages, and know their user.
+/// The commands of a page. The test's servers need no packages, know their user, and have other hostnames.
 fn commands(page: &str) -> impl Iterator<Item = String> {
     let lines = page.lines().filter(|line| line.starts_with("pm "));
     lines.map(|line| {
         line.replace("root@", "")
+            .replace("remove two", "remove 2")
             .replace("pm up", "pm up --minimal")
     })
 }
@@ -78,6 +79,28 @@ async fn go_to_production(servers: &Servers) -> Result<()> {
     Ok(())
 }
 
+/// Repeats a command after each approval, and while the cluster has not given up the instances of the dead server.
+async fn run_with_approvals(servers: &Servers, command: &str) -> Result<()> {
+    for _ in 0..2 {
+        let output = eventually("the server's instances count as lost", || async {
+            let output = servers.try_run(command).await.ok()?;
+            (!output.stderr.contains("still has")).then_some(output)
+        })
+        .await?;
+        let Ok(number) = word_after(&output.stderr, "/approvals/") else {
+            // The status of a cluster with a problem has another exit code.
+            return if command == "pm cluster status" {
+                Ok(())
+            } else {
+                output.success().map(drop)
+            };
+        };
+        let fields = ["name=admin", &format!("password={PASSWORD}"), "code="];
+        send_form(servers, &format!("/approvals/{number}"), &fields).await?;
+    }
+    bail!("`{command}` needs more than one approval")
+}
+
 #[tokio::test]
 async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<()> {
     require(&[need::POSTGRES, need::BUSYBOX]);
@@ -99,18 +122,11 @@ async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<
     sql("CREATE TABLE orders AS SELECT 4711").await?;
     servers.network.cut_power(&[2])?;
     eventually("the cluster has noticed", || async {
-        servers.run("pm node list | grep 'two.*down'").await.ok()
+        servers.run("pm node list | grep down").await.ok()
     })
     .await?;
     for command in commands(DEAD_SERVER) {
-        let output = servers.try_run(&command).await?;
-        if let Ok(number) = word_after(&output.stderr, "/approvals/") {
-            let fields = ["name=admin", &format!("password={PASSWORD}"), "code="];
-            send_form(&servers, &format!("/approvals/{number}"), &fields).await?;
-            servers.run(&command).await?;
-        } else if command != "pm cluster status" {
-            output.success()?;
-        }
+        run_with_approvals(&servers, &command).await?;
     }
 
     servers
