@@ -81,7 +81,7 @@ async fn go_to_production(servers: &Servers) -> Result<()> {
 
 /// Repeats a command after each approval, and while the cluster has not given up the instances of the dead server.
 async fn run_with_approvals(servers: &Servers, command: &str) -> Result<()> {
-    for _ in 0..2 {
+    for _ in 0..3 {
         let output = eventually("the server's instances count as lost", || async {
             let output = servers.try_run(command).await.ok()?;
             (!output.stderr.contains("still has")).then_some(output)
@@ -98,7 +98,7 @@ async fn run_with_approvals(servers: &Servers, command: &str) -> Result<()> {
         let fields = ["name=admin", &format!("password={PASSWORD}"), "code="];
         send_form(servers, &format!("/approvals/{number}"), &fields).await?;
     }
-    bail!("`{command}` needs more than one approval")
+    bail!("`{command}` needs more than two approvals")
 }
 
 #[tokio::test]
