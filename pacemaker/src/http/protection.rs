@@ -76,14 +76,15 @@ async fn set_approvers(api: Arc<Api>, call: Call<(), NoQuery, Approvers>) -> Api
     api.propose(authored(command, &call.caller)).await.map(drop)
 }
 
-/// Approvers see all requests, and others those about what they may see.
+/// Approvers see all requests, and other users those about what they may see. Nodes see none.
 fn visible_requests(api: &Api, caller: &Caller) -> Vec<ApprovalView> {
-    let now = api.replica.now();
-    let user = caller.user().filter(|user| user.holder.is_login);
+    let Some(user) = caller.user() else {
+        return Vec::new();
+    };
+    let (now, holder) = (api.replica.now(), &user.holder);
     api.read(|state| {
-        let is_approver = user
-            .and_then(|user| user.holder.user.as_ref())
-            .is_some_and(|name| state.is_approver(name));
+        let name = holder.user.as_ref();
+        let is_approver = holder.is_login && name.is_some_and(|name| state.is_approver(name));
         let all = state.open_requests(now);
         let visible = all.filter(|request| {
             is_approver || caller.has_role(state, UserRole::Developer, request.scope)

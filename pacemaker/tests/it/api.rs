@@ -109,8 +109,10 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
         "DELETE /v1/sessions/current",
     ];
     // Where there are no certificates, a pacemaker is a node like others.
-    // The endpoints of the account and its SSH keys answer that a node has none.
+    // The endpoints of the account, its SSH keys and its approvals answer that a node has none.
     let allowed_under = [
+        "/v1/approvals",
+        "/v1/approvers",
         "/v1/packages/",
         "/v1/replicas/",
         "/v1/account",
@@ -353,6 +355,8 @@ fn is_public(method: &Method, path: &str) -> bool {
         "POST /v1/join",
         "GET /v1/provider",
         "POST /v1/sessions",
+        // An approver sends the credentials of a login.
+        "POST /v1/approvals/1",
         // A hook shows its signature.
         "POST /v1/hooks/1",
         // This one only says where to look.
@@ -375,6 +379,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             .replace("{node}", "1")
             .replace("{channel}", "1")
             .replace("{drain}", "1")
+            .replace("{approval}", "1")
             .replace("{registry}", "ghcr.io")
             .replace("{offer}", "small")
             .replace("{repository}", "shop.git")
