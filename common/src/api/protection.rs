@@ -151,6 +151,6 @@ pub struct ApprovalView {
     pub created: Timestamp,
     /// When the request or its approval expires.
     pub expires: Timestamp,
-    /// Who has approved it.
+    /// The user who approved it.
     pub approved_by: Option<UserName>,
 }

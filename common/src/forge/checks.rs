@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Forge, STATUS_NAME};
 use crate::time::Span;
 
-/// How long a commit waits for its first check. CI systems announce theirs within seconds.
+/// The longest wait for a commit's first check. CI systems announce theirs within seconds.
 const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
 /// How long a check may take before it counts as failed: longer than most CI systems allow a job.
 const CHECK_TIMEOUT: Span = Span::seconds(2 * 3_600);

@@ -25,7 +25,7 @@ const FRAME_MAX_BYTES: usize = (16 << 10) - HEADER_BYTES;
 pub struct Link {
     /// Only `drop` takes it.
     wire: Option<Wire>,
-    /// Where the dialer's end waits for its next use.
+    /// The pool to which the dialer's end returns.
     return_address: Option<ReturnAddress>,
 }
 

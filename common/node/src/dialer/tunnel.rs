@@ -25,7 +25,7 @@ const ACCEPTED: u8 = 1;
 /// The reply after which frames follow.
 const FRAMED: u8 = 2;
 
-/// What a client asks of a tunnel.
+/// A client's request to a tunnel.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TunnelRequest {

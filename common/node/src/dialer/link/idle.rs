@@ -16,11 +16,11 @@ use tokio::time::timeout;
 
 use super::Link;
 
-/// How long a link waits for its next use. Firewalls forget a silent connection only after minutes.
+/// The time after which an idle link is closed. Firewalls forget a silent connection only after minutes.
 pub const IDLE_LIMIT: Duration = Duration::from_secs(30);
 /// The most idle links of one thread to one tunnel. Any more are left over from a burst.
 const IDLE_MAX: usize = 128;
-/// How long an instance may take to close a connection that its client has closed.
+/// The time that an instance has to close a connection after its client has closed it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node, and the address of its tunnel.
@@ -35,7 +35,7 @@ type LinksByThread = HashMap<(ThreadId, TunnelAddress), Vec<IdleLink>>;
 /// A link, and a channel that is closed by the end of its wait.
 type IdleLink = (Link, oneshot::Sender<()>);
 
-/// Where a link belongs when its connection has ended.
+/// The pool and the tunnel to which a link returns after its connection has ended.
 #[derive(Debug)]
 pub(crate) struct ReturnAddress(pub(crate) IdleLinks, pub(crate) TunnelAddress);
 
