@@ -4,11 +4,12 @@
 //! tag ──pacemaker──► digest, volumes, port ──build──► layers in the package ──heart──► the root of a sandbox
 //! Dockerfile ──────────────────────────────buildah──►
 //! ```
-//! To read how an image is deployed, read `pacemaker/src/images.rs`, `heart/src/build/images.rs` and
-//! `heart/src/image.rs`, in this order.
+//! To read how an image is deployed, read `pacemaker/src/duties/images.rs`, `heart/src/builds/build/images.rs` and
+//! `heart/src/packages/image.rs`, in this order.
 
 mod config;
 pub mod container;
+pub mod dockerfile;
 pub mod interpolation;
 mod registry;
 mod volume;

@@ -1,59 +1,34 @@
-//! Parses the instructions of a `Dockerfile`.
+//! The instructions and variables of a `Dockerfile`, in the form that its translation needs.
 
 use std::collections::BTreeMap;
 
-use crate::pattern::{capture, pattern};
+use common::application::image::dockerfile;
 
 /// An instruction, which may span several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Instruction {
-    /// The name in upper case.
+    /// The name in upper case, such as `RUN` or `ONBUILD RUN`.
     pub(super) name: String,
     pub(super) rest: String,
     /// The line on which it begins.
     pub(super) line: usize,
 }
 
-/// All instructions, in order.
+/// All instructions, in order, with single spaces between their words.
 pub(super) fn read(text: &str) -> Vec<Instruction> {
-    let mut instructions: Vec<Instruction> = Vec::new();
-    let mut is_continued = false;
-    let mut delimiter = None;
-    for (line, text) in (1..).zip(text.lines()) {
-        let text = text.trim();
-        if let Some(end) = delimiter.filter(|_| !is_continued) {
-            delimiter = (end != text).then_some(end);
+    let mut instructions = Vec::new();
+    let all = dockerfile::parse(text);
+    for parsed in all.iter().filter(|parsed| !parsed.name.is_empty()) {
+        let flags = parsed.flags.iter().map(String::as_str);
+        let words = Vec::from_iter(flags.chain(dockerfile::words(&parsed.arguments)));
+        let name = format!("{}{}", parsed.prefix, parsed.name);
+        let (rest, line) = (words.join(" "), parsed.line);
+        instructions.push(Instruction { name, rest, line });
+        if !parsed.documents.is_empty() {
             // No translation knows this instruction, which stands for the lines of a here-document.
-            instructions.extend(delimiter.is_none().then(|| Instruction {
-                name: "<<".to_owned(),
-                rest: String::new(),
-                line,
-            }));
-            continue;
+            let (name, rest) = ("<<".to_owned(), String::new());
+            instructions.push(Instruction { name, rest, line });
         }
-        if text.is_empty() || text.starts_with('#') {
-            continue;
-        }
-        delimiter = delimiter.or_else(|| capture(pattern!(r#"\s<<-?["']?([A-Za-z]\w*)"#), text));
-        let (part, continues) = match text.strip_suffix('\\') {
-            Some(part) => (part.trim_end(), true),
-            None => (text, false),
-        };
-        match instructions.last_mut() {
-            Some(before) if is_continued => {
-                before.rest.push(' ');
-                before.rest.push_str(part);
-            }
-            _ => {
-                let (name, rest) = part.split_once([' ', '\t']).unwrap_or((part, ""));
-                instructions.push(Instruction {
-                    name: name.to_ascii_uppercase(),
-                    rest: rest.trim().to_owned(),
-                    line,
-                });
-            }
-        }
-        is_continued = continues;
     }
     instructions
 }
@@ -106,6 +81,14 @@ pub(super) fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn instructions_are_found_where_a_build_finds_them() {
+        let read = read("# escape=`\r\nRUN echo `\r\n 'a  b' <<N\r\nN\r\nCMD x\r\n");
+
+        let read = Vec::from_iter(read.iter().map(|found| (&*found.name, &*found.rest)));
+        assert_eq!(read, [("RUN", "echo 'a  b' <<N"), ("<<", ""), ("CMD", "x")]);
+    }
 
     #[test]
     fn backslash_continues_an_instruction_on_the_next_line() {

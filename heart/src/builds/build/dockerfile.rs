@@ -1,13 +1,12 @@
 //! Adapts a Dockerfile to the node's `buildah`, which is often years older than the syntax that users write.
 //!
 //! ```text
-//! Dockerfile ──syntax──► instructions ──rewrite──► <build>/rewritten/{Dockerfile, <digest>/<here-document>}
+//! Dockerfile ──parse──► instructions ──rewrite──► <build>/rewritten/{Dockerfile, <digest>/<here-document>}
 //! ```
 //! `buildah.sh` builds the rewritten file if there is one. Its directory is a second build context, so the source stays
 //! as it is.
 
 mod rewrite;
-mod syntax;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};

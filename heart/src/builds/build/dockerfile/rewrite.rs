@@ -5,10 +5,11 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use common::application::image::dockerfile::{
+    HereDocument, Instruction, QUOTES, parse, split_word, template, words,
+};
 use common::application::image::interpolation::interpolate;
 use common::digest::Digest;
-
-use super::syntax::{HereDocument, Instruction, QUOTES, parse, split_word, template, words};
 
 /// The name of the build context with the here-documents, as in `buildah.sh`.
 const CONTEXT: &str = "pm-here-documents";

@@ -1,37 +1,43 @@
 //! Splits a Dockerfile into instructions, words and here-documents, by the rules of Docker.
 
-pub(super) const QUOTES: &[char] = &['"', '\''];
+/// The quotes that Docker removes from most arguments.
+pub const QUOTES: &[char] = &['"', '\''];
 
 /// An instruction, which may span several lines.
 #[derive(Debug, Default)]
-pub(super) struct Instruction {
+pub struct Instruction {
     /// The line on which it begins.
-    pub(super) line: usize,
+    pub line: usize,
     /// The comments and blank lines before it.
-    pub(super) comments: String,
+    pub comments: String,
     /// Its lines as they were written, without here-documents.
-    pub(super) original: String,
+    pub original: String,
     /// `ONBUILD` and a space, or nothing.
-    pub(super) prefix: &'static str,
+    pub prefix: &'static str,
     /// Its name in upper case; empty for the comments at the end of the file.
-    pub(super) name: String,
-    pub(super) flags: Vec<String>,
+    pub name: String,
+    /// Its leading flags, such as `--from=build`.
+    pub flags: Vec<String>,
     /// The text after the flags, joined into one line.
-    pub(super) arguments: String,
-    pub(super) documents: Vec<HereDocument>,
+    pub arguments: String,
+    /// Its here-documents, in order.
+    pub documents: Vec<HereDocument>,
 }
 
+/// The lines that follow an instruction, up to a delimiter.
 #[derive(Debug)]
-pub(super) struct HereDocument {
+pub struct HereDocument {
     /// The word that announces it, such as `<<-"EOF"`.
-    pub(super) word: String,
-    pub(super) delimiter: String,
+    pub word: String,
+    /// The line that ends it.
+    pub delimiter: String,
     /// Its text with Unix line endings; none if the delimiter is missing.
-    pub(super) text: Option<String>,
+    pub text: Option<String>,
 }
 
 /// All instructions, in order.
-pub(super) fn parse(file: &str) -> Vec<Instruction> {
+#[must_use]
+pub fn parse(file: &str) -> Vec<Instruction> {
     let file = file.trim_start_matches('\u{feff}');
     let mut directives = file.lines().take_while(|line| line.starts_with('#'));
     let has_backtick =
@@ -103,7 +109,7 @@ fn read_document<'a>(
     let (mut ahead, mut text) = (lines.clone(), String::new());
     let has_end = ahead.any(|(_, line)| {
         let line = line.trim_end_matches(['\r', '\n']);
-        let line = line.trim_start_matches(|one| strips_tabs && one == '\t');
+        let line = line.trim_start_matches(|character| strips_tabs && character == '\t');
         if line != delimiter {
             text.extend([line, "\n"]);
         }
@@ -124,7 +130,7 @@ fn read_document<'a>(
 /// For a word that begins like `<<`, `<<-` or `3<<`: whether it has the dash, and the rest.
 fn after_operator(word: &str) -> Option<(bool, &str)> {
     let rest = word
-        .trim_start_matches(|one: char| one.is_ascii_digit())
+        .trim_start_matches(|character: char| character.is_ascii_digit())
         .strip_prefix("<<")?;
     Some(
         rest.strip_prefix('-')
@@ -133,7 +139,7 @@ fn after_operator(word: &str) -> Option<(bool, &str)> {
 }
 
 /// The words of a text, with their quotes and backslashes.
-pub(super) fn words(mut text: &str) -> impl Iterator<Item = &str> {
+pub fn words(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let (word, rest) = split_word(text);
         text = rest;
@@ -142,32 +148,35 @@ pub(super) fn words(mut text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The first word and the rest. `<< EOF` is one word.
-pub(super) fn split_word(text: &str) -> (&str, &str) {
+#[must_use]
+pub fn split_word(text: &str) -> (&str, &str) {
     let text = text.trim_start();
     let name = after_operator(text).map_or(text, |(_, rest)| rest.trim_start());
     let (mut quote, mut is_escaped) = (None, false);
-    let end = name.find(|one: char| {
-        match (one, quote) {
+    let end = name.find(|character: char| {
+        match (character, quote) {
             _ if is_escaped => is_escaped = false,
             ('\\', None | Some('"')) => is_escaped = true,
-            ('"' | '\'', None) => quote = Some(one),
-            _ if quote == Some(one) => quote = None,
-            _ => return quote.is_none() && one.is_whitespace(),
+            ('"' | '\'', None) => quote = Some(character),
+            _ if quote == Some(character) => quote = None,
+            _ => return quote.is_none() && character.is_whitespace(),
         }
         false
     });
-    let (word, rest) = text.split_at(text.len() - name.len() + end.unwrap_or(name.len()));
+    let rest_length = end.map_or(0, |end| name.len().saturating_sub(end));
+    let (word, rest) = text.split_at(text.len().saturating_sub(rest_length));
     (word, rest.trim_start())
 }
 
 /// Translates Docker's backslashes and `quotes` to the syntax of `interpolate`.
-pub(super) fn template(text: &str, quotes: &[char]) -> String {
+#[must_use]
+pub fn template(text: &str, quotes: &[char]) -> String {
     let (mut template, mut quote) = (String::new(), None);
     let mut characters = text.chars().peekable();
-    while let Some(one) = characters.next() {
-        let is_quote = quotes.contains(&one) && quote.is_none_or(|open| open == one);
+    while let Some(character) = characters.next() {
+        let is_quote = quotes.contains(&character) && quote.is_none_or(|open| open == character);
         let escapes = |next: &char| {
-            one == '\\' && (quote.is_none() || quote == Some('"') && "\"$\\".contains(*next))
+            character == '\\' && (quote.is_none() || quote == Some('"') && "\"$\\".contains(*next))
         };
         let escaped = characters.next_if(escapes);
         if (is_quote || escaped.is_some())
@@ -176,8 +185,8 @@ pub(super) fn template(text: &str, quotes: &[char]) -> String {
             // This is always empty, and ends the name of a variable, as in `"$NAME"s`.
             template.push_str("${_:+}");
         }
-        match escaped.unwrap_or(one) {
-            _ if is_quote => quote = quote.xor(Some(one)),
+        match escaped.unwrap_or(character) {
+            _ if is_quote => quote = quote.xor(Some(character)),
             '$' if escaped.is_some() || quote == Some('\'') => template.push_str("$$"),
             other => template.push(other),
         }
