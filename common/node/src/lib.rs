@@ -1,7 +1,8 @@
 //! The parts that all roles of a node share.
 //!
 //! They reach each other ([`tls`], [`dialer`], [`supervisor`]), protect their routes and secrets ([`Gate`], [`DiskKey`],
-//! [`rule_key`]), ask outside services ([`registry`], [`openid`]), and read what people type ([`dotenv`], [`hostname`]).
+//! [`rule_key`]), ask outside services ([`http`], [`registry`], [`openid`]), and read what people type ([`dotenv`],
+//! [`hostname`]).
 
 mod cached_file;
 pub mod dialer;
@@ -9,6 +10,7 @@ mod disk_key;
 pub mod dotenv;
 mod gate;
 pub mod hostname;
+pub mod http;
 pub mod openid;
 pub mod registry;
 pub mod retry;

@@ -81,9 +81,7 @@ impl Http {
     /// # Errors
     /// If the system's certificates cannot be read.
     pub fn new(issuer: &str) -> Result<Self, ProviderError> {
-        let mut builder = reqwest::Client::builder()
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(TIMEOUT);
+        let mut builder = crate::http::builder().timeout(TIMEOUT);
         if is_loopback(issuer) {
             builder = builder.no_proxy();
         }

@@ -247,7 +247,7 @@ impl RemoteImage {
     /// Requests a token, if the registry uses them, to learn the status that the library discards.
     async fn check_token_service(&self) -> Result<(), RegistryError> {
         let failed = |error: reqwest::Error| self.unreachable(&error.without_url());
-        let client = reqwest::Client::builder()
+        let client = crate::http::following_redirects()
             .timeout(TIMEOUT)
             .build()
             .map_err(failed)?;

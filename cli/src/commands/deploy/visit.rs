@@ -8,7 +8,6 @@ use common::id::ApplicationName;
 use futures_util::future::join_all;
 use project::Needs;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, LOCATION};
-use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode, Url};
 
 use super::first_start::{diagnose, logs};
@@ -149,10 +148,9 @@ async fn advice(
 impl Visitor {
     fn new(urls: &[String], timeout: Duration) -> Option<Self> {
         let own: Vec<Url> = urls.iter().filter_map(|url| url.parse().ok()).collect();
-        let mut client = Client::builder()
+        let mut client = node::http::builder()
             .connect_timeout(TIMEOUT)
-            .timeout(timeout)
-            .redirect(Policy::none());
+            .timeout(timeout);
         for host in own
             .iter()
             .filter_map(Url::host_str)

@@ -133,12 +133,9 @@ pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError 
     }
 }
 
-/// The client for the API of a forge. It follows no redirect, which could take the token to another host.
+/// The client for the API of a forge.
 pub(super) fn forge_client() -> reqwest::Result<reqwest::Client> {
-    let builder = reqwest::Client::builder()
-        .timeout(TIMEOUT)
-        .user_agent("paasmaker");
-    builder.redirect(reqwest::redirect::Policy::none()).build()
+    node::http::builder().timeout(TIMEOUT).build()
 }
 
 /// Reports the status of a commit to a forge.

@@ -240,7 +240,7 @@ async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String>
     if resolve(name).await.is_empty() {
         return Err(format!("needs the DNS: {name} has no address from here"));
     }
-    let client = reqwest::Client::builder()
+    let client = node::http::following_redirects()
         .no_proxy()
         .timeout(LOOKUP_TIMEOUT)
         .build();

@@ -41,7 +41,7 @@ impl Source {
     pub(super) fn download_compose_file(url: &str) -> CommandResult<Self> {
         let action = format!("download {}", without_password(url));
         let download = async {
-            let client = reqwest::Client::builder().timeout(TIMEOUT).build()?;
+            let client = node::http::following_redirects().timeout(TIMEOUT).build()?;
             let mut response = client.get(url).send().await?.error_for_status()?;
             let mut bytes = Vec::new();
             while let Some(chunk) = response

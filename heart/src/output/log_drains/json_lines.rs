@@ -3,7 +3,6 @@
 use std::io;
 
 use reqwest::header::CONTENT_TYPE;
-use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
 use serde::Serialize;
 
@@ -28,10 +27,10 @@ struct JsonLine<'a> {
 
 impl JsonLines {
     pub(super) async fn new(url: Url) -> io::Result<Self> {
-        // A redirect could lead to an internal service without TLS.
-        let builder = Client::builder().redirect(Policy::none());
         // This reads the system's certificates.
-        let client = blocking(|| builder.build()).await.map_err(without_url)?;
+        let client = blocking(|| node::http::builder().build())
+            .await
+            .map_err(without_url)?;
         Ok(Self { client, url })
     }
 

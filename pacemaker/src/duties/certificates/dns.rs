@@ -155,7 +155,7 @@ pub(crate) struct Zone {
 impl Zone {
     pub(crate) fn open(name: &str, zone: &DnsZone, sealer: &Sealer) -> io::Result<Self> {
         let secret = sealer.open(SECRET, &zone.secret.0);
-        let client = Client::builder().timeout(TIMEOUT).build();
+        let client = node::http::builder().timeout(TIMEOUT).build();
         Ok(Self {
             name: name.to_owned(),
             provider: zone.provider.clone(),

@@ -28,7 +28,7 @@ pub(super) struct Http {
 impl Http {
     /// Trusts the roots of the system, or these alone (PEM).
     pub(super) fn new(roots: Option<&str>) -> reqwest::Result<Self> {
-        let builder = Client::builder().timeout(TIMEOUT);
+        let builder = node::http::following_redirects().timeout(TIMEOUT);
         let builder = match roots {
             None => builder,
             Some(roots) => {

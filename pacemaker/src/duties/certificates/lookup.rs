@@ -65,7 +65,7 @@ pub(crate) async fn resolve(name: &str, port: u16, cluster: &str) -> LookupResul
 
 async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
     // Like a client from outside, this uses no proxy of ours. A router answers the request itself.
-    let client = reqwest::Client::builder()
+    let client = node::http::builder()
         .no_proxy()
         .redirect(Policy::custom(|attempt| {
             // Any user can add a domain, so a redirect must not lead to other paths of internal servers.

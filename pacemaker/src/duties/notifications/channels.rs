@@ -96,8 +96,8 @@ pub(super) async fn call(
         tracing::warn!(host = url.host_str(), error, "could not reach a webhook");
         "no connection to the receiver: the pacemaker's log says why".to_owned()
     };
-    let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-    let status = request(&client.build().map_err(failed)?, &url)
+    let client = node::http::builder().build().map_err(failed)?;
+    let status = request(&client, &url)
         .send()
         .await
         .map_err(failed)?

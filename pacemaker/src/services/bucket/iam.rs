@@ -106,7 +106,7 @@ impl Server {
             region: region.to_owned(),
             cloud,
             key,
-            client: reqwest::Client::builder()
+            client: node::http::builder()
                 .timeout(READ_TIMEOUT)
                 .build()
                 .map_err(io::Error::other)?,

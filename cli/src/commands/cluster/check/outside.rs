@@ -55,7 +55,7 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
         .map(|(address, _)| SocketAddr::new(address, port))
     {
         // The page is public, and the cluster may sign its certificates itself.
-        let client = reqwest::Client::builder()
+        let client = node::http::following_redirects()
             .no_proxy()
             .tls_danger_accept_invalid_certs(true)
             .resolve(url.host_str().unwrap_or_default(), address);
