@@ -24,6 +24,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// A cluster keeps 1,000 workspaces, and the test needs some of them.
 const MAX_WRITES: usize = 900;
+/// Past this number, writers continue only while a test waits for them. A slow test would otherwise run out of writes.
+const UNREQUESTED_WRITES_MAX: usize = 700;
 
 /// The parameters of a history.
 #[derive(Clone, Debug)]
@@ -39,7 +41,7 @@ pub struct HistoryOptions {
 }
 
 impl HistoryOptions {
-    /// A few concurrent writes, for some forty seconds.
+    /// A few concurrent writes, for half a minute, and then whenever a test waits for more.
     #[must_use]
     pub fn steady(name: &str) -> Self {
         Self {
@@ -87,6 +89,8 @@ pub struct Record {
     options: HistoryOptions,
     /// The number of writes that were started.
     attempted: usize,
+    /// The number of writes that may be started so far.
+    allowed: usize,
     /// The start and end of each acknowledged write, and its number.
     acknowledged: Vec<AcknowledgedWrite>,
     /// Answers that no pacemaker may give.
@@ -108,6 +112,7 @@ impl History {
         let record = Record {
             options: writing.clone(),
             attempted: 0,
+            allowed: UNREQUESTED_WRITES_MAX,
             acknowledged: Vec::new(),
             contradictions: Vec::new(),
         };
@@ -142,6 +147,7 @@ impl History {
     /// When that does not happen within the patience, or there are no more writes.
     pub async fn wait_for(&self, more: usize) -> Result<()> {
         let from = Instant::now();
+        self.shared.allow(more);
         eventually("writes are acknowledged", || async {
             let record = self.shared.record();
             let found = record
@@ -164,6 +170,7 @@ impl History {
     /// If that takes too long.
     pub async fn wait_done(&self) -> Result<()> {
         let max_writes = self.shared.options.max_writes;
+        self.shared.allow(max_writes);
         eventually("all writes are acknowledged", || async {
             (self.acknowledged() >= max_writes).then_some(())
         })
@@ -184,11 +191,21 @@ impl Shared {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The number of the next write.
+    /// Lets the writers start this many more writes, up to the maximum.
+    fn allow(&self, more: usize) {
+        let mut record = self.record();
+        record.allowed = record.allowed.max(record.attempted + more);
+    }
+
+    fn has_writes_left(&self) -> bool {
+        self.record().attempted < self.options.max_writes
+    }
+
+    /// The number of the next write, if it may start now.
     fn next_number(&self) -> Option<usize> {
         let mut record = self.record();
         let number = record.attempted;
-        (number < self.options.max_writes).then(|| {
+        (number < record.allowed.min(self.options.max_writes)).then(|| {
             record.attempted += 1;
             number
         })
@@ -199,7 +216,11 @@ async fn write_loop(clients: Vec<Client>, shared: Arc<Shared>) {
     let writing = async {
         let mut interval =
             tokio::time::interval(shared.options.delay.max(Duration::from_millis(1)));
-        while let Some(number) = shared.next_number() {
+        while shared.has_writes_left() {
+            let Some(number) = shared.next_number() else {
+                interval.tick().await;
+                continue;
+            };
             let started = Instant::now();
             if let Err(contradiction) = write(&clients, shared.options.stub(number)).await {
                 let mut record = shared.record();

@@ -261,13 +261,17 @@ async fn unused_packages_are_eventually_removed() {
         node.pacemaker.assign_instances(vec![worker]);
         node.wait_for_state(id, InstanceState::Registered).await;
     }
-    let cached = || {
-        let packages = fs::read_dir(node.data().join("packages")).unwrap();
-        // The needed one, 16 others, and the directory of partial ones.
-        let count = packages.count();
-        (count == 18).then_some(())
-    };
-    eventually("the oldest are gone", cached, String::new).await;
+    // The next eviction waits for the heart's last flush, which also writes the files of every other test.
+    rustix::fs::syncfs(fs::File::open(node.data()).unwrap()).unwrap();
+
+    let count = || fs::read_dir(node.data().join("packages")).unwrap().count();
+    eventually(
+        "the oldest are gone",
+        // The needed package, 16 others, and the directory for partial downloads.
+        || (count() == 18).then_some(()),
+        || format!("{} entries are left", count()),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
