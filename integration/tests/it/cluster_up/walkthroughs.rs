@@ -8,6 +8,7 @@ use testing::{need, require};
 
 use super::servers::{Servers, System};
 use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
+use crate::notifications::Receivers;
 
 const PRODUCTION: &str = include_str!("../../../../docs/start/production.md");
 const DEAD_SERVER: &str = include_str!("../../../../docs/operations/dead-server.md");
@@ -46,7 +47,7 @@ fn word_after<'a>(output: &'a str, text: &str) -> Result<&'a str> {
     Ok(rest.split([' ', '\n', ',']).next().unwrap_or_default())
 }
 
-async fn go_to_production(servers: &Servers) -> Result<()> {
+async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()> {
     let buckets = servers.directory().join("buckets");
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
@@ -58,7 +59,7 @@ async fn go_to_production(servers: &Servers) -> Result<()> {
                     "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | {command} --endpoint http://{bucket}"
                 )
             }
-            [_, "notify", _] => format!("echo http://{bucket}/hook | {command}"),
+            [_, "notify", _] => format!("echo {}/hook | {command}", receivers.http),
             _ => command,
         };
         let output = servers.run(&line).await?;
@@ -117,14 +118,12 @@ async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<
             ))
             .await
     };
+    let receivers = Receivers::start(&servers.network.observer().to_string()).await?;
 
-    go_to_production(&servers).await?;
+    go_to_production(&servers, &receivers).await?;
     sql("CREATE TABLE orders AS SELECT 4711").await?;
     servers.network.cut_power(&[2])?;
-    eventually("the cluster has noticed", || async {
-        servers.run("pm node list | grep down").await.ok()
-    })
-    .await?;
+    receivers.wait_for("/hook", "is down").await?;
     for command in commands(DEAD_SERVER) {
         run_with_approvals(&servers, &command).await?;
     }
@@ -137,9 +136,15 @@ async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<
         )
         .await?;
     assert!(sql("SELECT * FROM orders").await?.contains("4711"));
-    eventually("the cluster has no problem", || async {
-        servers.run("pm cluster status").await.ok()
+    let status = || servers.run("pm cluster status");
+    if eventually("the cluster has no problem", || async {
+        status().await.ok()
     })
-    .await?;
+    .await
+    .is_err()
+    {
+        // Its error lists the problems.
+        status().await?;
+    }
     Ok(())
 }
