@@ -5,15 +5,20 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use common::api::NoQuery;
+use common::api::protection::REQUESTS;
 use integration::{DevProcess, PmOutput, TestApp, pm_program};
 use testing::{need, require};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
 use crate::console;
+use crate::support::pm_line;
 
 /// Where the browser comes back to.
 const REDIRECT_URI: &str = "http://127.0.0.1:4259/";
+/// A command that needs an approval.
+const END_PROTECTION: &str = "protect wiki --off";
 /// How long a browser and a provider may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -95,6 +100,15 @@ async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
     Ok((logged_in, output))
 }
 
+/// Protects `wiki` with Ada as its approver, and asks to end the protection. Returns the number of the request.
+async fn request_approval(dev: &DevProcess) -> Result<String> {
+    pm_line(dev, "protect wiki --approver ada@example.com").await?;
+    let command = Vec::from_iter(END_PROTECTION.split(' '));
+    dev.pm(&command).await?.failure()?;
+    let request = dev.client()?.get(&REQUESTS, (), &NoQuery {}).await?.pop();
+    Ok(request.context("a request waits")?.number.to_string())
+}
+
 #[tokio::test]
 async fn users_log_in_with_openid_and_get_roles_from_their_groups() -> Result<()> {
     require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
@@ -122,7 +136,9 @@ async fn users_log_in_with_openid_and_get_roles_from_their_groups() -> Result<()
     dev.pm(&["deploy", wiki.argument()?]).await?.success()?;
     dev.pm(&["access", "login", "wiki"]).await?.success()?;
     let wiki = format!("http://{}:{port}/?page=1", DevProcess::host("wiki"));
-    console::run_script("company", &dev, &[&console, &wiki]).await?;
+    let request = request_approval(&dev).await?;
+    console::run_script("company", &dev, &[&console, &wiki, &request]).await?;
+    pm_line(&dev, END_PROTECTION).await?;
     // Another device of hers, without a browser.
     let (logged_in, output) = with_device(&dev, "ada").await?;
     assert!(logged_in, "{output}");

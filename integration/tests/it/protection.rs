@@ -7,16 +7,18 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result, ensure};
 use common::api::protection::{APPROVE, REQUESTS, SET_APPROVERS, VIEW};
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
+use common::api::users::INVITE;
 use common::api::{NoQuery, recovery};
 use common::digest::Digest;
 use common::secret::Secret;
 use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
+use pacemaker_client::Client;
 use serde_json::{Value, json};
 use testing::{need, require};
 
 use crate::support::{deploy, pm_line};
 
-const PASSWORD: &str = "four quite unrelated words";
+pub(crate) const PASSWORD: &str = "four quite unrelated words";
 /// The secret of the administrator's token that attacks.
 const TOKEN: &str = "the token of a coding agent";
 
@@ -50,14 +52,28 @@ pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
             None,
         )
         .await?;
-    let invitation = json!({ "name": "laura", "hash": Digest::of(b"invitation"), "ttl": 60_000 });
-    send(dev, "post", "/v1/people", &invitation).await?;
+    invite(&dev.client()?).await?;
     let line = format!("protect {application} --approver laura");
     let too_early = attempt(dev, &line).await?.failure()?.stderr;
     ensure!(
         too_early.contains("not a user who has signed in"),
         "{too_early}"
     );
+    accept_invitation(&dev.client()?).await?;
+    pm_line(dev, &line).await.map(drop)
+}
+
+/// Invites the user `laura`.
+pub(crate) async fn invite(client: &Client) -> Result<()> {
+    let invitation = json!({ "name": "laura", "hash": Digest::of(b"invitation"), "ttl": 60_000 });
+    client
+        .change(&INVITE, (), &serde_json::from_value(invitation)?, None)
+        .await?;
+    Ok(())
+}
+
+/// Signs `laura` in for the first time, so that she can become an approver.
+pub(crate) async fn accept_invitation(client: &Client) -> Result<()> {
     let login = LogInRequest {
         hash: Digest::of(b"first session"),
         proof: LogInProof::Invitation {
@@ -65,28 +81,22 @@ pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
             new_password: Secret::new(PASSWORD.to_owned()),
         },
     };
-    dev.client()?.change(&LOG_IN, (), &login, None).await?;
-    pm_line(dev, &line).await.map(drop)
+    client.change(&LOG_IN, (), &login, None).await?;
+    Ok(())
 }
 
-/// Approves the newest request with a password.
-async fn approve(dev: &DevProcess, password: &str) -> Result<()> {
-    let request = dev
-        .client()?
+/// Approves the newest request as `laura`.
+pub(crate) async fn approve(client: &Client, password: &str) -> Result<()> {
+    let request = client
         .get(&REQUESTS, (), &NoQuery {})
         .await?
         .pop()
         .context("a request waits")?;
     let proof = json!({ "password": { "name": "laura", "password": password } });
     let login = json!({ "hash": Digest::of(request.url.as_bytes()), "proof": proof });
-    Ok(dev
-        .client()?
-        .change(
-            &APPROVE,
-            request.number,
-            &serde_json::from_value(login)?,
-            None,
-        )
+    let login = serde_json::from_value(login)?;
+    Ok(client
+        .change(&APPROVE, request.number, &login, None)
         .await?)
 }
 
@@ -268,14 +278,19 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
         .await?
         .remove(0);
     assert!(request.comparison[0].needs_consent(), "{request:?}");
-    assert!(approve(&dev, "the password of someone else").await.is_err() && waits(open).await?);
-    approve(&dev, PASSWORD).await?;
+    assert!(
+        approve(&dev.client()?, "the password of someone else")
+            .await
+            .is_err()
+            && waits(open).await?
+    );
+    approve(&dev.client()?, PASSWORD).await?;
     assert!(waits("route access allow shop 0.0.0.0/0").await?);
     assert!(!waits(open).await?);
 
     let invite = "user invite laura";
     assert!(waits(invite).await?);
-    approve(&dev, PASSWORD).await?;
+    approve(&dev.client()?, PASSWORD).await?;
     assert!(!waits(invite).await? && waits(invite).await?);
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
     assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);

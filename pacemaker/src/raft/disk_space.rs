@@ -119,7 +119,7 @@ fn is_essential(command: &Command) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use pacemaker_core::command::{DrainNode, UndrainNode};
+    use pacemaker_core::command::{DecideApproval, DrainNode, UndrainNode};
 
     use super::*;
 
@@ -140,5 +140,15 @@ mod tests {
         log.store(LOG_RESERVE_BYTES, Ordering::Relaxed);
         assert!(space.has_space_for(&essential));
         assert!(!space.has_space_for(&new));
+    }
+
+    #[test]
+    fn deletion_of_protected_data_can_be_approved_on_a_full_disk() {
+        let decision = DecideApproval {
+            number: 1,
+            login: None,
+        };
+
+        assert!(is_essential(&Command::DecideApproval(decision)));
     }
 }

@@ -1,6 +1,9 @@
 //! Databases that the cluster runs, on machines that lose their power.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use common::api::NoQuery;
+use common::api::protection::VIEW;
+use common::api::recovery::ARCHIVE;
 use integration::{NamespaceCluster, eventually};
 use testing::{need, require};
 
@@ -8,6 +11,7 @@ use super::THREE;
 use crate::databases::recovery::{SCHEDULE, Snapshot};
 use crate::databases::writer::{Writer, query};
 use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application};
+use crate::protection::{PASSWORD, accept_invitation, approve, invite};
 
 /// Room for a PostgreSQL, which begins with forty, and its log.
 const MEBIBYTES: u64 = 640;
@@ -59,6 +63,78 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
         cluster.pm(&remove).await.ok()?.success().ok()
     })
     .await?;
+    Ok(())
+}
+
+/// Runs a command that must wait for an approver, and repeats it after the approval.
+async fn run_approved(cluster: &NamespaceCluster, command: &[&str]) -> Result<()> {
+    let refusal = cluster.pm(command).await?.failure()?.stderr;
+    ensure!(refusal.contains("/approvals/"), "{refusal}");
+    approve(&cluster.client()?, PASSWORD).await?;
+    cluster.pm(command).await?.success().map(drop)
+}
+
+#[tokio::test]
+async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let mut cluster = start().await?;
+    cluster
+        .deploy(&application("shop", POSTGRES, "true")?)
+        .await?;
+    let (machine, url) = server_location(&cluster).await?;
+    query(&url, "CREATE TABLE orders AS SELECT 7")
+        .await
+        .context("the database answers")?;
+    let client = cluster.client_of(machine % 3 + 1)?;
+    let shop = cluster.application("shop").await?.id;
+    let names = (shop, "db".parse()?);
+    let archived = async || {
+        client
+            .get(&ARCHIVE, names.clone(), &NoQuery {})
+            .await
+            .ok()?
+            .windows
+            .pop()
+    };
+    cluster
+        .pm(&["service", "backup", "shop", "db", "--every", "6h"])
+        .await?
+        .success()?;
+    eventually("the archive has begun", archived).await?;
+    invite(&client).await?;
+    accept_invitation(&client).await?;
+    cluster
+        .pm(&["protect", "shop", "--approver", "laura"])
+        .await?
+        .success()?;
+    let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
+    cluster
+        .pm(&["run", "shop", "--", "sh", "-c", wreck])
+        .await?
+        .success()?;
+    let point = client.get(&VIEW, shop, &NoQuery {}).await?.points.remove(0);
+    eventually("the archive has the point", || async {
+        archived().await.filter(|window| window.until >= point.at)
+    })
+    .await?;
+
+    let node = cluster.node(machine)?.to_string();
+    cluster.lose_power(&[machine]).await?;
+    cluster
+        .leader_among(&cluster.pacemakers_except(&[machine]))
+        .await?;
+    let remove = ["node", "remove", &node, "--lose-data"];
+    cluster.pm(&remove).await?.failure()?;
+    approve(&client, PASSWORD).await?;
+    give_up(&cluster, &node).await?;
+    run_approved(&cluster, &["protect", "shop", "--restore", "1", "--yes"]).await?;
+
+    eventually("another server has the order", || async {
+        let (_, url) = server_location(&cluster).await.ok()?;
+        (query(&url, "SELECT * FROM orders").await?.trim() == "7").then_some(())
+    })
+    .await?;
+    cluster.mark_passed();
     Ok(())
 }
 

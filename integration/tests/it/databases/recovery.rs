@@ -68,12 +68,12 @@ impl Snapshot {
     }
 }
 
-async fn archive(dev: &DevProcess) -> Result<ArchiveView> {
+pub(super) async fn archive(dev: &DevProcess) -> Result<ArchiveView> {
     let names = (dev.application("shop").await?.id, ServiceName::parse("db")?);
     Ok(dev.client()?.get(&ARCHIVE, names, &NoQuery {}).await?)
 }
 
-async fn wait_for_archive(dev: &DevProcess) -> Result<()> {
+pub(super) async fn wait_for_archive(dev: &DevProcess) -> Result<()> {
     eventually("the archive has begun", || async {
         let last = archive(dev).await.ok()?.windows.pop()?;
         last.is_open.then_some(())

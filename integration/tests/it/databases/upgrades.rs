@@ -7,12 +7,17 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use common::api::NoQuery;
+use common::api::protection::VIEW;
 use integration::eventually;
 use testing::{Tier, rounds};
 
 use self::machine::{Machine, NEW, Victim};
+use super::recovery::{archive, wait_for_archive};
 use super::writer::{Writer, query};
 use crate::full_disk::DataDisk;
+use crate::protection::protect;
+use crate::support::pm_line;
 
 /// A step of an upgrade, and how to recognize it in the live data directory and in the copy.
 type Step = (&'static str, fn(&Path, &Path) -> bool);
@@ -89,6 +94,35 @@ async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
         }
         machine.only_live_data_is_left().await?;
     }
+    machine.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn archive_reaches_the_point_before_an_upgrade() -> Result<()> {
+    let machine = Machine::start(None).await?;
+    machine.install_new()?;
+    let dev = &machine.dev;
+    pm_line(dev, "service backup shop db --every 6h").await?;
+    wait_for_archive(dev).await?;
+    protect(dev, "shop").await?;
+
+    machine.upgrade(&[]).await?.success()?;
+
+    let shop = dev.application("shop").await?.id;
+    let point = dev
+        .client()?
+        .get(&VIEW, shop, &NoQuery {})
+        .await?
+        .points
+        .remove(0);
+    let windows = archive(dev).await?.windows;
+    assert!(
+        windows
+            .iter()
+            .any(|window| (window.from..=window.until).contains(&point.at)),
+        "{point:?} is not in {windows:?}"
+    );
     machine.mark_passed();
     Ok(())
 }

@@ -27,6 +27,7 @@ mod notified_endings;
 mod packages;
 mod placement;
 mod policies;
+mod protection;
 mod reach;
 mod recovery;
 mod releases;

@@ -131,7 +131,7 @@ fn audit_entry_names_the_application_that_it_created() {
     assert_eq!(names.collect::<Vec<_>>(), [Some("shpo")]);
 }
 
-fn log_in(user: &str, secret: &str, proof: Proof, password: Option<&str>) -> Command {
+pub(super) fn log_in(user: &str, secret: &str, proof: Proof, password: Option<&str>) -> Command {
     Command::LogIn(LogIn {
         person: user.parse().unwrap(),
         hash: Digest::of(secret.as_bytes()),
@@ -143,7 +143,7 @@ fn log_in(user: &str, secret: &str, proof: Proof, password: Option<&str>) -> Com
     })
 }
 
-fn invite(user: &str, grant: Option<Grant>) -> Command {
+pub(super) fn invite(user: &str, grant: Option<Grant>) -> Command {
     Command::InviteUser(InviteUser {
         person: user.parse().unwrap(),
         hash: Digest::of(user.as_bytes()),
@@ -152,11 +152,11 @@ fn invite(user: &str, grant: Option<Grant>) -> Command {
     })
 }
 
-fn invited(user: &str) -> Proof {
+pub(super) fn invited(user: &str) -> Proof {
     Proof::Invitation(Digest::of(user.as_bytes()))
 }
 
-fn password(hash: &str) -> Proof {
+pub(super) fn password(hash: &str) -> Proof {
     Proof::Password(Secret::new(hash.to_owned()))
 }
 

@@ -1,0 +1,106 @@
+//! Points to return to, and the backups that they depend on.
+
+use common::id::ApplicationId;
+use common::job::JobState;
+use common::manifest::service::POSTGRES;
+use common::time::Span;
+use pacemaker_core::command::{AttachService, Command, MarkPoint, Protect};
+use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
+use pacemaker_core::protection::PointReadiness;
+
+use super::backups::{back_up, numbers, record_outcome, service, world};
+use super::lost_data::{SHOP, lose_node, shop};
+use super::users::{invite, invited, log_in};
+use super::{hello, job_of};
+use crate::world::World;
+
+fn protect(world: &mut World, application: ApplicationId) {
+    world.apply(&invite("laura", None)).unwrap();
+    let login = log_in("laura", "session", invited("laura"), Some("hash"));
+    world.apply(&login).unwrap();
+    let protect = Protect {
+        application,
+        approvers: Some(["laura".parse().unwrap()].into()),
+    };
+    world.apply(&Command::Protect(protect)).unwrap();
+}
+
+/// The readiness for a point at a time when no existing backup is recent.
+fn readiness_later(world: &World) -> PointReadiness {
+    let later = world.now.after(RECENT_BACKUP).after(Span::seconds(1));
+    world.state.point_readiness(SHOP, later)
+}
+
+#[test]
+fn flood_of_backups_displaces_none_of_a_protected_application() {
+    let mut world = world(321);
+    protect(&mut world, SHOP);
+    let count = u64::from(BACKUPS_KEPT) * 2;
+
+    for _ in 0..count {
+        back_up(&mut world, Some("agent"));
+    }
+
+    assert_eq!(numbers(&world), Vec::from_iter(1..=count));
+}
+
+#[test]
+fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
+    let mut world = world(322);
+    protect(&mut world, SHOP);
+    let order_backups = MarkPoint {
+        application: SHOP,
+        before: None,
+    };
+    world.apply(&Command::MarkPoint(order_backups)).unwrap();
+    let order = world.state.wanted_backups()[0].order.order;
+
+    record_outcome(&mut world, order, Err("the disk is full".to_owned()));
+
+    let reason = "could not back up `uploads`: the disk is full".to_owned();
+    assert_eq!(
+        world.state.point_readiness(SHOP, world.now),
+        PointReadiness::Impossible(reason)
+    );
+    assert_eq!(
+        readiness_later(&world),
+        PointReadiness::Lacks(vec![service()])
+    );
+}
+
+#[test]
+fn service_that_was_detached_long_ago_does_not_prevent_points() {
+    let mut world = world(323);
+    back_up(&mut world, None);
+    let detach = AttachService {
+        application: SHOP,
+        name: service(),
+        service: None,
+        of: None,
+    };
+    let job = job_of(&world.apply(&Command::AttachService(detach)).unwrap());
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+    for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
+        world.deploy_ok(&hello(1));
+    }
+
+    protect(&mut world, SHOP);
+
+    assert_eq!(numbers(&world), [1]);
+    assert!(!world.state.can_back_up(SHOP, &service()));
+    assert_eq!(readiness_later(&world), PointReadiness::Ready([].into()));
+}
+
+#[test]
+fn lost_data_makes_a_point_impossible() {
+    let (mut world, spec) = shop(324, POSTGRES);
+    lose_node(&mut world, &spec);
+
+    protect(&mut world, SHOP);
+
+    let readiness = readiness_later(&world);
+    assert!(
+        matches!(readiness, PointReadiness::Impossible(_)),
+        "{readiness:?}"
+    );
+}
