@@ -372,7 +372,7 @@ pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
 }
 
-/// Prints what the cluster says about a point to return to, unless it has just said the same.
+/// Prints the cluster's message about a point to return to, unless it repeats the previous message.
 fn report_point(text: &str) {
     static LAST: std::sync::Mutex<String> = std::sync::Mutex::new(String::new());
     if LAST

@@ -8,8 +8,8 @@
 //!       @replaced/             files that restores replaced
 //! ```
 //! The leader creates and deletes a folder (`pacemaker/src/services/shared_directory.rs`). Hearts only mount it
-//! (`heart/src/shared_directories.rs`). So a node with the wrong storage refuses to start an instance, instead of giving
-//! it an empty directory.
+//! (`heart/src/instances/shared_directories.rs`). So a node with the wrong storage refuses to start an instance,
+//! instead of giving it an empty directory.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! What every process of the platform needs from its machine: durable files, free disk space, delays between
+//! Access to the machine, for every process of the platform: durable files, free disk space, delays between
 //! attempts, error messages, text that is safe to print, and the kernel's TCP sockets.
 
 mod backoff;

@@ -4,7 +4,7 @@
 //! restores and moves need not know about them. An absolute path is in an image, and becomes a volume.
 //!
 //! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
-//! wrote to it, and then `heart/src/keep.rs`, which carries their files over.
+//! wrote to it, and then `heart/src/instances/keep.rs`, which carries their files over.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -20,7 +20,7 @@ use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::suggestion::typed_application;
 
-/// How long to wait for new databases: enough for a node to measure a small instance twice, and report it.
+/// The longest wait for new databases: enough for a node to measure a small instance twice, and report it.
 const WATCH: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -21,7 +21,7 @@ use crate::projects::temporary::TemporaryFile;
 /// Packages up to this size are uploaded whole, without looking for the changes first.
 const FULL_UPLOAD_BYTES: u64 = 128 * 1024;
 
-/// How many deployed paths that git ignores get a notice. The largest come first.
+/// The most git-ignored paths that a deployment mentions. The largest come first.
 const GIT_IGNORED_LISTED: usize = 3;
 
 /// The most entries of a mounted directory that a warning can name.

@@ -12,7 +12,7 @@ use crate::connection::Connection;
 
 /// The fewest recent requests for which the figures are worth waiting for. They arrive up to two seconds late.
 const BUSY_REQUESTS: u64 = 10;
-/// How many seconds before the switch count as recent.
+/// The seconds before the switch that count as recent.
 const SECONDS_BEFORE: u64 = 5;
 /// The longest wait for the figures after the deployment has finished.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -39,12 +39,12 @@ impl Overloads {
         let running = || {
             instances
                 .iter()
-                .filter(|one| one.state == InstanceState::Running)
+                .filter(|instance| instance.state == InstanceState::Running)
         };
         let is_due = self
             .last_check
             .is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
-        if is_due && running().any(|one| one.port.is_some()) {
+        if is_due && running().any(|instance| instance.port.is_some()) {
             self.last_check = Some(Instant::now());
             match ports_with_full_queues() {
                 Ok(ports) => {
@@ -56,13 +56,14 @@ impl Overloads {
                         })
                     });
                     self.seen_full
-                        .extend(full.map(|one| (one.id, Instant::now())));
+                        .extend(full.map(|instance| (instance.id, Instant::now())));
                 }
                 Err(error) => tracing::debug!(%error, "could not read the queues of sockets"),
             }
         }
-        self.seen_full
-            .retain(|id, at| at.elapsed() < OVERLOAD_TTL && running().any(|one| one.id == *id));
+        self.seen_full.retain(|id, at| {
+            at.elapsed() < OVERLOAD_TTL && running().any(|instance| instance.id == *id)
+        });
         self.seen_full.keys().copied().collect()
     }
 }

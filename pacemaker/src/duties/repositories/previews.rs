@@ -41,12 +41,15 @@ impl Duty for AbandonedPreviews {
     fn due(&mut self, state: &State) -> Vec<(WorkspaceStub, WorkspaceStub)> {
         let workspaces = state.workspaces().into_iter();
         let unprotected = workspaces.filter(|workspace| !has_protected(state, &workspace.stub));
-        let abandoned = unprotected.filter(|one| {
-            let owner = one.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
+        let abandoned = unprotected.filter(|workspace| {
+            let owner = workspace
+                .tags
+                .get(PREVIEW_OF)
+                .and_then(serde_json::Value::as_u64);
             let mut previews = state
                 .applications()
                 .values()
-                .filter(|preview| preview.workspace == one.id);
+                .filter(|preview| preview.workspace == workspace.id);
             owner.is_some_and(|owner| {
                 match (state.repository(ApplicationId(owner)), previews.next()) {
                     (Err(_), _) => true,

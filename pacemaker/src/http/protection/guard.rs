@@ -33,7 +33,7 @@ use crate::http::{Api, comparison};
 
 /// How long a request that can be repeated waits for backups. After a few seconds, clients try another pacemaker.
 const BACKUP_WAIT: Duration = Duration::from_secs(2);
-/// The same for a stream, which cannot be repeated.
+/// The longest wait of a stream for backups, because a stream cannot be repeated.
 const STREAM_BACKUP_WAIT: Duration = Duration::from_secs(6 * 3_600);
 /// The most effects that are stored with a request. The warnings come first.
 const EFFECTS_MAX: usize = 100;
@@ -54,6 +54,15 @@ struct Needs {
     /// Its scope, and the reason why it needs an approval.
     approval: Option<(Scope, String)>,
     comparison: Option<Vec<Difference>>,
+}
+
+/// The result of an attempt to make a point to return to.
+#[derive(Debug)]
+enum PointOutcome {
+    /// The point exists. The text tells the user how to restore it.
+    Made(String),
+    /// No point can be made, for this reason.
+    Impossible(String),
 }
 
 /// Passes a request on once it has what it needs.
@@ -162,8 +171,8 @@ impl Guard {
                 break;
             }
             match self.make_point(id, self.describe(request, caller)).await? {
-                Ok(point) => points.push(point),
-                Err(reason) => {
+                PointOutcome::Made(point) => points.push(point),
+                PointOutcome::Impossible(reason) => {
                     let reason = format!(
                         "there is no point to return to ({})",
                         reason.trim_end_matches('.')
@@ -197,12 +206,12 @@ impl Guard {
         Ok(points)
     }
 
-    /// Records a point, after the backups that it lacks. The inner error says why there can be none.
+    /// Records a point, after the backups that it lacks.
     async fn make_point(
         &self,
         application: ApplicationId,
         before: String,
-    ) -> ApiResult<Result<String, String>> {
+    ) -> ApiResult<PointOutcome> {
         let (api, mut changes) = (&self.api, self.api.replica.changes());
         let is_stream = matches!(self.endpoint.body, BodyShape::Octets);
         let deadline = Instant::now()
@@ -216,7 +225,7 @@ impl Guard {
             let now = api.replica.now();
             let (before, service) = match api.read(|state| state.point_readiness(application, now))
             {
-                PointReadiness::Impossible(reason) => return Ok(Err(reason)),
+                PointReadiness::Impossible(reason) => return Ok(PointOutcome::Impossible(reason)),
                 PointReadiness::Ready(_) => (Some(before.clone()), None),
                 PointReadiness::Lacks(_) => (None, None),
                 PointReadiness::Busy(service) => (None, Some(service)),
@@ -238,7 +247,8 @@ impl Guard {
                 .await
             {
                 Ok(_) if is_ready => {
-                    return Ok(Ok(api.read(|state| describe_point(state, application))));
+                    let text = api.read(|state| describe_point(state, application));
+                    return Ok(PointOutcome::Made(text));
                 }
                 Err(failure) if !failure.is_stale() || deadline < Instant::now() => {
                     return Err(failure);
