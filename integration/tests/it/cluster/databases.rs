@@ -27,16 +27,23 @@ async fn start() -> Result<NamespaceCluster> {
     Ok(cluster)
 }
 
-/// Where the server runs, and how it is reached.
+/// The server's machine, and the URL at which the test reaches it.
 async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("db.shop").await?;
-    let node = instances.first().context("the server runs")?.node;
+    let server = instances.iter().find(|instance| instance.pid.is_some());
+    let server = server.context("the server runs")?;
+    let (machine, port) = (
+        cluster.machine_of(server.node)?,
+        server.port.context("it has a port")?,
+    );
     let instances = cluster.instances("shop").await?;
     let running = instances.iter().rfind(|instance| instance.pid.is_some());
     let running = running.context("the application runs")?.id.to_string();
     let exec = ["exec", &running, "--", "printenv", "DATABASE_URL"];
     let url = cluster.pm(&exec).await?.success()?.stdout;
-    Ok((cluster.machine_of(node)?, url.trim().to_owned()))
+    // Only the application can resolve the service's name.
+    let address = format!("@{}:{port}/", cluster.network.address(machine));
+    Ok((machine, url.trim().replace("@db:5432/", &address)))
 }
 
 /// Brings the server to another machine, with all that it has.
@@ -120,13 +127,21 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
 
     let node = cluster.node(machine)?.to_string();
     cluster.lose_power(&[machine]).await?;
-    cluster
-        .leader_among(&cluster.pacemakers_except(&[machine]))
-        .await?;
-    let remove = ["node", "remove", &node, "--lose-data"];
-    cluster.pm(&remove).await?.failure()?;
-    approve(&client, PASSWORD).await?;
-    give_up(&cluster, &node).await?;
+    // An attempt before the cluster has given up the machine's instances fails, and uses up its approval.
+    eventually("the machine is removed", || async {
+        let output = cluster
+            .pm(&["node", "remove", &node, "--lose-data"])
+            .await
+            .ok()?;
+        if output.stderr.contains("/approvals/") {
+            approve(&client, PASSWORD).await.ok()?;
+        }
+        output
+            .success()
+            .inspect_err(|error| eprintln!("{error}"))
+            .ok()
+    })
+    .await?;
     run_approved(&cluster, &["protect", "shop", "--restore", "1", "--yes"]).await?;
 
     eventually("another server has the order", || async {

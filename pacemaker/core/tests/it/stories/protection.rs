@@ -1,17 +1,18 @@
 //! Points to return to, and the backups that they depend on.
 
 use common::id::ApplicationId;
-use common::job::JobState;
 use common::manifest::service::POSTGRES;
+use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{AttachService, Command, MarkPoint, Protect};
+use pacemaker_core::command::{AdoptProtocol, Command, MarkPoint, Protect};
 use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::protection::PointReadiness;
 
 use super::backups::{back_up, numbers, record_outcome, service, world};
+use super::files::deploy;
+use super::hello;
 use super::lost_data::{SHOP, lose_node, shop};
 use super::users::{invite, invited, log_in};
-use super::{hello, job_of};
 use crate::world::World;
 
 fn protect(world: &mut World, application: ApplicationId) {
@@ -70,19 +71,19 @@ fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
 
 #[test]
 fn service_that_was_detached_long_ago_does_not_prevent_points() {
-    let mut world = world(323);
+    // Later protocol versions keep the last release that has the service's credentials.
+    let mut world = World::with_first_protocol(323, 1);
+    let protocol = ProtocolVersion(2);
+    world
+        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
+        .unwrap();
+    let job = deploy(&mut world);
+    world.finish(job);
     back_up(&mut world, None);
-    let detach = AttachService {
-        application: SHOP,
-        name: service(),
-        service: None,
-        of: None,
-    };
-    let job = job_of(&world.apply(&Command::AttachService(detach)).unwrap());
-    assert_eq!(world.finish(job).state, JobState::Succeeded);
     for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
         world.deploy_ok(&hello(1));
     }
+    world.adopt_protocol();
 
     protect(&mut world, SHOP);
 
