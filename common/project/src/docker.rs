@@ -223,14 +223,21 @@ pub(super) fn add_command(source: &Source<'_>, draft: &mut Draft) {
 
 /// Carries over an instruction, or reports why not.
 fn translate(
-    Instruction { name, rest, line }: &Instruction,
+    instruction: &Instruction,
     layout: &mut Layout,
     known: &mut BTreeMap<String, String>,
     source: &Source<'_>,
     draft: &mut Draft,
 ) {
-    let reason = format!("{FILE}:{line}");
+    let Instruction { name, rest, .. } = instruction;
+    let reason = format!("{FILE}:{}", instruction.line);
     match name.as_str() {
+        _ if instruction.has_here_document => {
+            draft.is_translated = false;
+            draft.notice(format!(
+                "{reason} has a here-document, which only the build of an image can use"
+            ));
+        }
         "ARG" | "ENV" => {
             for (variable, value) in variables(rest) {
                 let value = layout.rewrite_paths(&expand(&value, known));
@@ -298,9 +305,8 @@ fn last(instructions: &[Instruction]) -> Option<Instruction> {
     let text: Vec<String> = words.map(|one| shell(&one.rest)).collect();
     let origin = command.or(entry)?;
     Some(Instruction {
-        name: origin.name.clone(),
         rest: text.join(" "),
-        line: origin.line,
+        ..origin.clone()
     })
 }
 

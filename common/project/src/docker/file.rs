@@ -9,28 +9,36 @@ use common::application::image::dockerfile;
 pub(super) struct Instruction {
     /// The name in upper case, such as `RUN` or `ONBUILD RUN`.
     pub(super) name: String,
+    /// Its flags and arguments, on one line.
     pub(super) rest: String,
     /// The line on which it begins.
     pub(super) line: usize,
+    pub(super) has_here_document: bool,
 }
 
-/// All instructions, in order, with single spaces between their words.
+/// All instructions, in order.
 pub(super) fn read(text: &str) -> Vec<Instruction> {
-    let mut instructions = Vec::new();
     let all = dockerfile::parse(text);
-    for parsed in all.iter().filter(|parsed| !parsed.name.is_empty()) {
-        let flags = parsed.flags.iter().map(String::as_str);
-        let words = Vec::from_iter(flags.chain(dockerfile::words(&parsed.arguments)));
-        let name = format!("{}{}", parsed.prefix, parsed.name);
-        let (rest, line) = (words.join(" "), parsed.line);
-        instructions.push(Instruction { name, rest, line });
-        if !parsed.documents.is_empty() {
-            // No translation knows this instruction, which stands for the lines of a here-document.
-            let (name, rest) = ("<<".to_owned(), String::new());
-            instructions.push(Instruction { name, rest, line });
+    let named = all.iter().filter(|parsed| !parsed.name.is_empty());
+    named.map(Instruction::from).collect()
+}
+
+impl From<&dockerfile::Instruction> for Instruction {
+    fn from(parsed: &dockerfile::Instruction) -> Self {
+        let rest = if parsed.name == "ENV" {
+            // Its value may have spaces without quotes.
+            parsed.arguments.clone()
+        } else {
+            let flags = parsed.flags.iter().map(String::as_str);
+            Vec::from_iter(flags.chain(dockerfile::words(&parsed.arguments))).join(" ")
+        };
+        Self {
+            name: format!("{}{}", parsed.prefix, parsed.name),
+            rest,
+            line: parsed.line,
+            has_here_document: !parsed.documents.is_empty(),
         }
     }
-    instructions
 }
 
 /// `A=1 B="two words"`, or `A the rest of the line`.
@@ -84,10 +92,10 @@ mod tests {
 
     #[test]
     fn instructions_are_found_where_a_build_finds_them() {
-        let read = read("# escape=`\r\nRUN echo `\r\n 'a  b' <<N\r\nN\r\nCMD x\r\n");
+        let read = read("# escape=`\r\nRUN echo `\r\n 'a  b' <<N\r\nN\r\nENV A x  y\r\n");
 
         let read = Vec::from_iter(read.iter().map(|found| (&*found.name, &*found.rest)));
-        assert_eq!(read, [("RUN", "echo 'a  b' <<N"), ("<<", ""), ("CMD", "x")]);
+        assert_eq!(read, [("RUN", "echo 'a  b' <<N"), ("ENV", "A x  y")]);
     }
 
     #[test]

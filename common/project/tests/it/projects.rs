@@ -286,6 +286,16 @@ fn dockerfile_of_an_official_image_is_carried_over() {
 }
 
 #[test]
+fn here_document_of_a_dockerfile_does_not_become_a_build_command() {
+    let file = "FROM python:3.12\nRUN <<EOF\npip install flask\nEOF\nCMD python app.py\n";
+
+    let rendered = render(&[("Dockerfile", file), ("app.py", "")]);
+
+    has_all(&rendered, &["Dockerfile:2 has a here-document"]);
+    assert!(!rendered.contains("<<EOF"), "{rendered}");
+}
+
+#[test]
 fn fly_processes_and_variables_are_carried_over() {
     let file = "app = 'shop'\n[env]\nPORT = '8080'\nLEVEL = 3\n[processes]\napp = 'node web.js'\njobs = 'node jobs.js'\n\
                 [deploy]\nrelease_command = 'node migrate.js'\n[mounts]\nsource = 'x'\n";
