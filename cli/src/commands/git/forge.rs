@@ -3,6 +3,7 @@
 use common::forge::Forge;
 use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
 use common::secret::Secret;
+use reqwest::header::HeaderMap;
 use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::Value;
 
@@ -153,10 +154,8 @@ impl<'a> ForgeApi<'a> {
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::UNAUTHORIZED => Err(ForgeError::Unauthorized),
-            status => {
-                Err(pause_of(&response)
-                    .map_or(ForgeError::Refused(status), ForgeError::RateLimited))
-            }
+            status => Err(pause_of(response.status(), response.headers())
+                .map_or(ForgeError::Refused(status), ForgeError::RateLimited)),
         }
     }
 
@@ -223,21 +222,35 @@ async fn read(mut response: Response) -> Result<Value, ForgeError> {
 }
 
 /// The seconds to wait, if a refusal is due to a rate limit. GitHub also uses 403 for that.
-fn pause_of(response: &Response) -> Option<u64> {
-    let number = |name: &str| {
-        response
-            .headers()
-            .get(name)?
-            .to_str()
-            .ok()?
-            .parse::<u64>()
-            .ok()
-    };
+fn pause_of(status: StatusCode, headers: &HeaderMap) -> Option<u64> {
+    let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
     let reset = (number("x-ratelimit-remaining") == Some(0))
         .then(|| number("x-ratelimit-reset"))
         .flatten();
     let until_reset = reset.map(|at| at.saturating_sub(node::tls::wall_clock().0 / 1000));
-    let unnamed =
-        (response.status() == StatusCode::TOO_MANY_REQUESTS).then_some(DEFAULT_PAUSE_SECONDS);
+    let unnamed = (status == StatusCode::TOO_MANY_REQUESTS).then_some(DEFAULT_PAUSE_SECONDS);
     number("retry-after").or(until_reset).or(unnamed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pause(status: u16, headers: &[(&str, u64)]) -> Option<u64> {
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), (*value).into()));
+        pause_of(StatusCode::from_u16(status).unwrap(), &headers.collect())
+    }
+
+    #[test]
+    fn only_rate_limits_cause_a_pause() {
+        let reset = ("x-ratelimit-reset", node::tls::wall_clock().0 / 1000 + 600);
+
+        assert_eq!(pause(429, &[("retry-after", 7)]), Some(7));
+        assert_eq!(pause(429, &[]), Some(DEFAULT_PAUSE_SECONDS));
+        let until_reset = pause(403, &[("x-ratelimit-remaining", 0), reset]);
+        assert!(matches!(until_reset, Some(540..=600)), "{until_reset:?}");
+        assert_eq!(pause(403, &[("x-ratelimit-remaining", 12), reset]), None);
+    }
 }

@@ -3,10 +3,13 @@
 use common::forge::checks::Verdict;
 use common::id::{ApplicationId, Generation};
 use common::repository::Fetched;
+use common::time::Span;
 use pacemaker_core::command::{Command, RecordFetch, RecordLook};
 use pacemaker_core::records::repositories::{BRANCH, Watch};
+use pacemaker_core::records::users::Scope;
 
 use super::hello;
+use super::notifications::{record_alerts, subscribe, titles};
 use super::notified_endings::connect;
 use crate::world::World;
 
@@ -75,4 +78,31 @@ fn look_that_began_before_a_reconnection_deploys_nothing() {
     );
 
     assert_eq!(look(&mut world, application, began), None);
+}
+
+#[test]
+fn repository_that_fails_for_an_hour_is_reported() {
+    let mut world = World::new(317, 1);
+    let application = world.deploy_ok(&hello(1)).application;
+    let channel = subscribe(&mut world, Scope::Cluster);
+    connect(&mut world, application, polling());
+    let failed = RecordLook {
+        application,
+        began: world.state.applied(),
+        forge: None,
+        outcome: Err("the token has expired".to_owned()),
+    };
+    world.apply(&Command::RecordLook(failed)).unwrap();
+    let failed_at = world.now;
+
+    world.now = failed_at.after(Span::seconds(59 * 60));
+    record_alerts(&mut world);
+    assert!(titles(&world, channel).is_empty());
+    world.now = failed_at.after(Span::seconds(61 * 60));
+    record_alerts(&mut world);
+
+    assert_eq!(
+        titles(&world, channel),
+        ["could not read its repository for an hour"]
+    );
 }
