@@ -33,9 +33,9 @@ pub async fn lasts(time: Duration) {
 /// Calls `poll` until it returns something, and returns that.
 ///
 /// # Errors
-/// When it has not within the patience: names `level`.
+/// If that takes too long. The error names the `condition`.
 pub async fn eventually<T, Looking: Future<Output = Option<T>>>(
-    level: &str,
+    condition: &str,
     mut poll: impl FnMut() -> Looking,
 ) -> Result<T> {
     let start = tokio::time::Instant::now();
@@ -45,7 +45,7 @@ pub async fn eventually<T, Looking: Future<Output = Option<T>>>(
             return Ok(seen);
         }
         if start.elapsed() > default_timeout() {
-            bail!("not within {} s: {level}", default_timeout().as_secs());
+            bail!("not within {} s: {condition}", default_timeout().as_secs());
         }
         // Expensive checks become rare in a long wait, which makes it at most a fifth longer.
         let delay = (check.elapsed() * 10).min(start.elapsed() / 5);

@@ -44,12 +44,12 @@ pub struct ContainerSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPolicy {
-    /// All.
+    /// Restart after every exit.
     #[default]
     Always,
-    /// Those with another code than 0.
+    /// Restart only after a nonzero exit code.
     OnFailure,
-    /// None.
+    /// Never restart.
     Never,
 }
 

@@ -21,7 +21,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 const NO_CAPACITY: &str =
-    "not run: as many requests were under way as may be, until its next time came";
+    "not run: the limit of concurrent requests was still reached at its next scheduled time";
 
 /// The leader's decisions about slots and runs of crons. Each is checked again, and stale ones do nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
