@@ -144,7 +144,7 @@ impl History {
     /// Waits until `more` writes that start from now on have been acknowledged.
     ///
     /// # Errors
-    /// When that does not happen within the patience, or there are no more writes.
+    /// If that takes too long, a write is refused, or there are no more writes.
     pub async fn wait_for(&self, more: usize) -> Result<()> {
         let from = Instant::now();
         self.shared.allow(more);
@@ -156,6 +156,9 @@ impl History {
                 .filter(|write| write.started >= from);
             if found.count() >= more {
                 return Some(Ok(()));
+            }
+            if let Some(contradiction) = record.contradictions.first() {
+                return Some(Err(anyhow!("a write was refused: {contradiction}")));
             }
             let is_done = record.attempted >= record.options.max_writes
                 && record.acknowledged.len() == record.attempted;

@@ -119,7 +119,12 @@ fn is_essential(command: &Command) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use pacemaker_core::command::{DecideApproval, DrainNode, UndrainNode};
+    use pacemaker_core::command::{
+        AskApproval, DecideApproval, DrainNode, UndrainNode, UseApproval,
+    };
+    use pacemaker_core::records::protection::ApprovalRequest;
+    use pacemaker_core::records::users::Scope;
+    use serde_json::json;
 
     use super::*;
 
@@ -143,12 +148,26 @@ mod tests {
     }
 
     #[test]
-    fn deletion_of_protected_data_can_be_approved_on_a_full_disk() {
-        let decision = DecideApproval {
-            number: 1,
-            login: None,
-        };
+    fn full_disk_prevents_no_step_of_an_approval() {
+        let fingerprint = common::digest::Digest::of(b"request");
+        let view = json!({
+            "number": 1, "url": "", "by": "agent", "action": "delete the application", "reason": "", "details": [],
+            "comparison": [], "created": 0, "expires": 0,
+        });
+        let request = Box::new(ApprovalRequest {
+            fingerprint: fingerprint.clone(),
+            scope: Scope::Cluster,
+            view: serde_json::from_value(view).unwrap(),
+            used_by: None,
+        });
+        let (number, login, key) = (1, None, String::new());
 
-        assert!(is_essential(&Command::DecideApproval(decision)));
+        let steps = [
+            Command::AskApproval(AskApproval { request }),
+            Command::DecideApproval(DecideApproval { number, login }),
+            Command::UseApproval(UseApproval { fingerprint, key }),
+        ];
+
+        assert!(steps.iter().all(is_essential));
     }
 }

@@ -27,7 +27,7 @@ async fn start() -> Result<NamespaceCluster> {
     Ok(cluster)
 }
 
-/// The server's machine, and the URL at which the test reaches it.
+/// The server's machine, and the URL at which the test reaches it. Fails unless the application reaches it too.
 async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("db.shop").await?;
     let server = instances.iter().find(|instance| instance.pid.is_some());
@@ -39,7 +39,8 @@ async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("shop").await?;
     let running = instances.iter().rfind(|instance| instance.pid.is_some());
     let running = running.context("the application runs")?.id.to_string();
-    let exec = ["exec", &running, "--", "printenv", "DATABASE_URL"];
+    let script = "psql \"$DATABASE_URL\" -qc '' && printenv DATABASE_URL";
+    let exec = ["exec", &running, "--", "sh", "-c", script];
     let url = cluster.pm(&exec).await?.success()?.stdout;
     // Only the application can resolve the service's name.
     let address = format!("@{}:{port}/", cluster.network.address(machine));
@@ -89,9 +90,6 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
         .deploy(&application("shop", POSTGRES, "true")?)
         .await?;
     let (machine, url) = server_location(&cluster).await?;
-    query(&url, "CREATE TABLE orders AS SELECT 7")
-        .await
-        .context("the database answers")?;
     let client = cluster.client_of(machine % 3 + 1)?;
     let shop = cluster.application("shop").await?.id;
     let names = (shop, "db".parse()?);
@@ -108,6 +106,9 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
         .await?
         .success()?;
     eventually("the archive has begun", archived).await?;
+    query(&url, "CREATE TABLE orders AS SELECT 7")
+        .await
+        .context("the database answers")?;
     invite(&client).await?;
     accept_invitation(&client).await?;
     cluster
@@ -119,8 +120,13 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
         .pm(&["run", "shop", "--", "sh", "-c", wreck])
         .await?
         .success()?;
-    let point = client.get(&VIEW, shop, &NoQuery {}).await?.points.remove(0);
-    eventually("the archive has the point", || async {
+    // The second point makes the cluster archive the damage too.
+    cluster
+        .pm(&["run", "shop", "--", "true"])
+        .await?
+        .success()?;
+    let point = client.get(&VIEW, shop, &NoQuery {}).await?.points.remove(1);
+    eventually("the archive has both points", || async {
         archived().await.filter(|window| window.until >= point.at)
     })
     .await?;

@@ -55,7 +55,12 @@ async fn machine_removed_while_offline_stops_its_instances() -> Result<()> {
 #[tokio::test]
 async fn adding_and_removing_pacemakers_loses_no_data() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_spares(&["pacemaker"], 4).await?;
-    let history = History::start(&[cluster.client_of(1)?], &HistoryOptions::steady("kept"));
+    // The writes must last until the removals, however long the joins take.
+    let options = HistoryOptions {
+        delay: Duration::from_millis(1_500),
+        ..HistoryOptions::steady("kept")
+    };
+    let history = History::start(&[cluster.client_of(1)?], &options);
     for machines in [[2, 3], [4, 5]] {
         for machine in machines {
             let token = cluster.make_token("pacemaker").await?;

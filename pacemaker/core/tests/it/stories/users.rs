@@ -156,7 +156,7 @@ pub(super) fn invited(user: &str) -> Proof {
     Proof::Invitation(Digest::of(user.as_bytes()))
 }
 
-pub(super) fn password(hash: &str) -> Proof {
+fn password(hash: &str) -> Proof {
     Proof::Password(Secret::new(hash.to_owned()))
 }
 
