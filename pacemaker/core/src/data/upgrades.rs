@@ -278,6 +278,7 @@ impl Transition<'_> {
                 .current_version()
                 .is_some_and(|version| !version.spec.tools().is_empty());
             server.server_major = has_toolchains.then_some(to);
+            self.record_replaced_data(id);
         }
         if let Some(server) = self.application(id)
             && (is_swapped || upgrade.undoes.is_none())
@@ -288,6 +289,19 @@ impl Transition<'_> {
             server.old_data.push(OldServerData { number, kept });
         }
         self.end_upgrade(id, upgrade.order, failure);
+    }
+
+    /// Ends the archive of a server's old data immediately, so that no new point to return to relies on it.
+    fn record_replaced_data(&mut self, server: ApplicationId) {
+        let now = self.now();
+        let server = self.state.applications.get(&server);
+        if let Some(serves) = server.and_then(|server| server.serves.clone())
+            && self.state.supports(Feature::Protection)
+            && let Some(backups) = self.backups(serves.application, &serves.service)
+        {
+            backups.replaced_at = Some(now);
+            backups.archive.head = None;
+        }
     }
 
     fn end_upgrade(&mut self, id: ApplicationId, order: u64, failure: Option<String>) {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{NAME_MAX_CHARACTERS, POINTS_MAX, PROTECTED_PERIOD, RECENT_BACKUP};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::backups::{BackupOrder, POINT_AUTHOR};
+use crate::records::backups::{Backup, BackupOrder, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::text::truncate;
@@ -41,7 +41,7 @@ pub enum PointReadiness {
     Ready(BTreeMap<ServiceName, Option<u64>>),
     /// These services need a backup.
     Lacks(Vec<ServiceName>),
-    /// The data of this service is being backed up, restored or moved.
+    /// The data of this service is being backed up, restored, moved or upgraded.
     Busy(ServiceName),
     /// It cannot, for this reason.
     Impossible(String),
@@ -135,6 +135,15 @@ impl Application {
     }
 }
 
+impl Backups {
+    /// The last backup, if it is recent enough for a point and the live data has not been replaced since.
+    fn recent(&self, now: Timestamp) -> Option<&Backup> {
+        let last = self.real_backups().next_back()?;
+        let is_outdated = self.replaced_at.is_some_and(|at| last.at < at);
+        (!is_outdated && now.since(last.at) <= RECENT_BACKUP).then_some(last)
+    }
+}
+
 impl State {
     /// Whether a point of an application can be made now.
     #[must_use]
@@ -148,14 +157,14 @@ impl State {
                 continue;
             }
             let backups = application.backups.get(service);
-            let recent = backups.and_then(|backups| backups.real_backups().next_back());
-            if self.is_archiving(id, service, now) {
+            let has_backup = backups.is_some_and(|backups| backups.real_backups().next().is_some());
+            let server = self.server_of(id, service);
+            let is_upgrading = server.is_some_and(|server| server.upgrade.is_some());
+            if !is_upgrading && self.is_archiving(id, service, now) {
                 ready.insert(service.clone(), None);
-            } else if let Some(backup) =
-                recent.filter(|backup| now.since(backup.at) <= RECENT_BACKUP)
-            {
+            } else if let Some(backup) = backups.and_then(|backups| backups.recent(now)) {
                 ready.insert(service.clone(), Some(backup.number));
-            } else if recent.is_some() && self.is_out_of_reach(application, service) {
+            } else if has_backup && self.is_out_of_reach(application, service) {
                 // Its data no longer changes.
             } else if let Some(reason) = self.backup_obstacle(application, service, now) {
                 return PointReadiness::Impossible(format!(
@@ -163,6 +172,7 @@ impl State {
                 ));
             } else if backups.is_some_and(|backups| backups.wanted.is_some())
                 || self.is_moving(application, service)
+                || is_upgrading
             {
                 busy = Some(service.clone());
             } else {

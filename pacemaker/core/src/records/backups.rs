@@ -57,6 +57,9 @@ pub struct Backups {
     /// True while its application is protected, so that no limit drops anything from the last week.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_protected: bool,
+    /// The last time that a restore or an upgrade replaced the live data. No new point may use an earlier backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_at: Option<Timestamp>,
 }
 
 /// The data of a service at some time.

@@ -1,5 +1,6 @@
 //! What a user would tell of the core: one story per test, on a modelled cluster without faults.
 
+mod approvals;
 mod archives;
 mod backups;
 mod buckets;

@@ -186,6 +186,10 @@ impl Backups {
         let Ok(stored) = result.outcome.clone() else {
             return;
         };
+        let changes_live_data = wanted.task() == OrderView::Restore && wanted.copy.is_none();
+        if changes_live_data && protocol.supports(Feature::Protection) {
+            self.replaced_at = Some(now);
+        }
         if let Some(restored) = wanted.restore.as_ref().filter(|one| !one.is_stored()) {
             // This data is now live.
             self.kept.retain(|kept| kept.number != restored.number);

@@ -13,6 +13,7 @@ use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use super::lost_data::{SHOP, lead_for, lose_node, name, order_task, shop};
+use super::protection::protect;
 use crate::world::{Behaviour, World};
 
 const MINUTE: Span = Span::seconds(60);
@@ -56,7 +57,7 @@ fn file(world: &mut World, content: &str) -> (Backup, LogHead) {
     )
 }
 
-fn base(world: &mut World) {
+pub(super) fn base(world: &mut World) {
     let (base, head) = file(world, "base");
     let chain = Chain {
         major: 15,
@@ -219,4 +220,17 @@ fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
         chains[0].until(),
         "the index knows more"
     );
+}
+
+#[test]
+fn limit_on_files_drops_nothing_from_a_protected_archive() {
+    let mut world = running(7);
+    protect(&mut world, SHOP);
+
+    for _ in 0..=ARCHIVE_FILES_MAX {
+        world.now = world.now.after(MINUTE);
+        base(&mut world);
+    }
+
+    assert!(archive(&world).files().count() > ARCHIVE_FILES_MAX);
 }

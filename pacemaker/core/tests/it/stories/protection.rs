@@ -8,14 +8,14 @@ use pacemaker_core::command::{AdoptProtocol, Command, MarkPoint, Protect};
 use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::protection::PointReadiness;
 
-use super::backups::{back_up, numbers, record_outcome, service, world};
+use super::backups::{back_up, numbers, record_outcome, restore, service, world};
 use super::files::deploy;
 use super::hello;
 use super::lost_data::{SHOP, lose_node, shop};
 use super::users::{invite, invited, log_in};
 use crate::world::World;
 
-fn protect(world: &mut World, application: ApplicationId) {
+pub(super) fn protect(world: &mut World, application: ApplicationId) {
     world.apply(&invite("laura", None)).unwrap();
     let login = log_in("laura", "session", invited("laura"), Some("hash"));
     world.apply(&login).unwrap();
@@ -103,5 +103,47 @@ fn lost_data_makes_a_point_impossible() {
     assert!(
         matches!(readiness, PointReadiness::Impossible(_)),
         "{readiness:?}"
+    );
+}
+
+#[test]
+fn point_after_a_restore_needs_a_backup_of_the_restored_data() {
+    let mut world = world(325);
+    protect(&mut world, SHOP);
+    let readiness = |world: &World| world.state.point_readiness(SHOP, world.now);
+    back_up(&mut world, None);
+    back_up(&mut world, None);
+
+    restore(&mut world, Some(1));
+
+    assert_eq!(readiness(&world), PointReadiness::Lacks(vec![service()]));
+    back_up(&mut world, None);
+    // The replaced data has the number 3.
+    assert_eq!(
+        readiness(&world),
+        PointReadiness::Ready([(service(), Some(4))].into())
+    );
+}
+
+#[test]
+fn flood_of_releases_does_not_displace_the_release_of_a_point() {
+    let mut world = World::new(326, 1);
+    let application = world.deploy_ok(&hello(1)).application;
+    let first = world.state.applications()[&application].current.unwrap();
+    protect(&mut world, application);
+    let mark = MarkPoint {
+        application,
+        before: Some("agent: deploy".to_owned()),
+    };
+    world.apply(&Command::MarkPoint(mark)).unwrap();
+
+    for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
+        world.deploy_ok(&hello(1));
+    }
+
+    assert!(
+        world.state.applications()[&application]
+            .versions
+            .contains_key(&first)
     );
 }

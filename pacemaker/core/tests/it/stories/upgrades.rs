@@ -5,11 +5,14 @@ use common::manifest::service::POSTGRES;
 use common::time::Span;
 use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
 use pacemaker_core::data::UpgradeOutcome;
+use pacemaker_core::protection::PointReadiness;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::upgrades::MajorVersions;
 
+use super::archives::base;
 use super::lost_data::{SHOP, lead_for, name, record_outcome, shop};
+use super::protection::protect;
 use crate::world::{Behaviour, World};
 
 const SERVER: ApplicationId = ApplicationId(2);
@@ -110,4 +113,22 @@ fn failed_upgrade_leaves_nothing_to_revert_to() {
     assert_eq!(world.state.expired_old_data(world.now).len(), 1);
     let refusal = world.apply(&upgrade(true)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid);
+}
+
+#[test]
+fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
+    let mut world = switching();
+    base(&mut world);
+    protect(&mut world, SHOP);
+    let readiness = |world: &World| world.state.point_readiness(SHOP, world.now);
+    assert_ne!(
+        readiness(&world),
+        PointReadiness::Ready([(name(), None)].into())
+    );
+
+    world.now = world.now.after(Span::seconds(1));
+    apply_step(&mut world, UpgradeOutcome::Done);
+    apply_step(&mut world, UpgradeOutcome::Serving(17));
+
+    assert_eq!(readiness(&world), PointReadiness::Lacks(vec![name()]));
 }

@@ -156,7 +156,7 @@ pub(super) fn invited(user: &str) -> Proof {
     Proof::Invitation(Digest::of(user.as_bytes()))
 }
 
-fn password(hash: &str) -> Proof {
+pub(super) fn password(hash: &str) -> Proof {
     Proof::Password(Secret::new(hash.to_owned()))
 }
 

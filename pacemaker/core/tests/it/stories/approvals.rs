@@ -1,0 +1,107 @@
+//! Requests that wait for an approver: who is told, who may approve them, and for how long.
+
+use common::api::protection::ApprovalView;
+use common::digest::Digest;
+use common::time::{Span, Timestamp};
+use pacemaker_core::command::{
+    AskApproval, Command, DecideApproval, Outcome, Rejection, UseApproval,
+};
+use pacemaker_core::records::protection::ApprovalRequest;
+use pacemaker_core::records::users::Scope;
+
+use super::hello;
+use super::notifications::{record_alerts, subscribe, titles};
+use super::protection::protect;
+use super::users::{invite, invited, log_in, password};
+use crate::world::World;
+
+fn repetition() -> UseApproval {
+    UseApproval {
+        fingerprint: Digest::of(b"delete"),
+        key: "key".to_owned(),
+    }
+}
+
+/// A cluster with the approver `laura`, in which one request waits.
+fn waiting(seed: u64) -> World {
+    let mut world = World::new(seed, 1);
+    let application = world.deploy_ok(&hello(1)).application;
+    protect(&mut world, application);
+    let request = Box::new(ApprovalRequest {
+        fingerprint: repetition().fingerprint,
+        scope: Scope::Application(application),
+        used_by: None,
+        view: ApprovalView {
+            number: 0,
+            url: "https://paasmaker.test/approvals/".to_owned(),
+            by: "agent".to_owned(),
+            action: "delete the application".to_owned(),
+            reason: "it is protected".to_owned(),
+            details: Vec::new(),
+            comparison: Vec::new(),
+            created: Timestamp::default(),
+            expires: Timestamp::default(),
+            approved_by: None,
+        },
+    });
+    world
+        .apply(&Command::AskApproval(AskApproval { request }))
+        .unwrap();
+    world
+}
+
+fn approve(world: &mut World, user: &str) -> Result<Outcome, Rejection> {
+    let number = world
+        .state
+        .open_requests(world.now)
+        .next()
+        .unwrap()
+        .view
+        .number;
+    let Command::LogIn(login) = log_in(user, "approval", password("hash"), None) else {
+        panic!("this is not a login");
+    };
+    let login = Some(Box::new(login));
+    world.apply(&Command::DecideApproval(DecideApproval { number, login }))
+}
+
+#[test]
+fn channels_are_told_about_a_request() {
+    let mut world = waiting(331);
+    let channel = subscribe(&mut world, Scope::Cluster);
+
+    record_alerts(&mut world);
+
+    assert_eq!(
+        titles(&world, channel),
+        ["agent wants to delete the application"]
+    );
+}
+
+#[test]
+fn correct_password_of_another_user_approves_nothing() {
+    let mut world = waiting(332);
+    world.apply(&invite("omar", None)).unwrap();
+    world
+        .apply(&log_in("omar", "first", invited("omar"), Some("hash")))
+        .unwrap();
+
+    let refusal = approve(&mut world, "omar").unwrap_err();
+
+    assert_eq!(refusal.message, "`omar` is not an approver");
+    assert!(!world.state.is_approved(&repetition(), world.now));
+}
+
+#[test]
+fn approval_expires_after_an_hour() {
+    let mut world = waiting(333);
+
+    approve(&mut world, "laura").unwrap();
+
+    let is_valid_after = |seconds| {
+        world
+            .state
+            .is_approved(&repetition(), world.now.after(Span::seconds(seconds)))
+    };
+    assert!(is_valid_after(3_500) && !is_valid_after(3_700));
+}
