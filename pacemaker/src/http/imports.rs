@@ -9,6 +9,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::data::BackupTask;
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use crate::http::Api;
 use crate::http::backups::{copy_failed, wait_for_order};
@@ -55,6 +56,7 @@ async fn start(
 async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
     let (application, service, number) = call.path;
     let (owner, name) = transfer(&api, application, &service)?.origin();
+    check_not_a_copy(&api, owner, &name, number)?;
     let mut changes = api.replica.changes();
     let is_busy = |state: &State| {
         let backups = state.backups_of(owner, &name);
@@ -70,8 +72,29 @@ async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
 async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
     let (application, service, number) = call.path;
     let transfer = transfer(&api, application, &service)?;
+    let (owner, name) = transfer.origin();
+    check_not_a_copy(&api, owner, &name, number)?;
     let deleted = transfer.discard(SideDatabase::Loaded(number)).await;
     deleted.map_err(|error| copy_failed(&service, &error))
+}
+
+/// Refuses the number of a restored copy, whose database is named like that of an import.
+fn check_not_a_copy(
+    api: &Api,
+    owner: ApplicationId,
+    service: &ServiceName,
+    number: u64,
+) -> ApiResult<()> {
+    let has_number = |backup: &Backup| matches!(backup.place, BackupLocation::Beside { order, .. } if order == number);
+    let is_copy = api.read(|state| {
+        let backups = state.backups_of(owner, service);
+        backups.is_some_and(|backups| backups.kept.iter().any(has_number))
+    });
+    if is_copy {
+        let reason = format!("{number} is not the number of an import into `{service}`.");
+        return Err(Failure::bad_request("service_invalid", reason));
+    }
+    Ok(())
 }
 
 /// The service, if dumps are loaded next to its data.

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
+use common::api::imports::ABANDON;
 use integration::{DevProcess, eventually};
 use serde_json::Value;
 use testing::{need, require};
@@ -90,6 +91,24 @@ pub(crate) async fn wait_tested(dev: &DevProcess, application: &str, backup: u64
     .await
 }
 
+/// Sends the number of a copy as that of an import, which must be refused.
+async fn try_to_abandon_copy(dev: &DevProcess) -> Result<()> {
+    let shop = dev.application("shop").await?;
+    let service = &shop.services[0];
+    let copy = service
+        .backups
+        .iter()
+        .find_map(|backup| backup.copy.as_ref());
+    let import = (
+        shop.id,
+        service.name.clone(),
+        copy.context("it has a copy")?.order,
+    );
+    let abandoned = dev.client()?.change(&ABANDON, import, &(), None).await;
+    assert!(abandoned.is_err());
+    Ok(())
+}
+
 async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<()> {
     let shop = application("shop", kind.plugin, "true")?;
     deploy(dev, &shop).await?;
@@ -109,6 +128,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     // A copy can be inspected and repaired before it becomes live.
     kind.set(dev, "shop db", "live").await?;
     pm(dev, "service restore shop --into check").await?;
+    try_to_abandon_copy(dev).await?;
     assert_eq!(kind.read_value(dev, "shop check").await?, "first");
     kind.set(dev, "shop check", "repaired").await?;
     assert_eq!(kind.read_value(dev, "shop db").await?, "live");
