@@ -17,8 +17,8 @@ use common::api::applications::RESTART;
 use common::api::comparison::{Difference, DryRun, comparison_id, dry_run_path};
 use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
-    Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, STALE, Text, Watch,
-    WatchQuery,
+    Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, ProblemCode, STALE, Text,
+    Watch, WatchQuery,
 };
 use common::id::ApplicationId;
 use futures_util::TryStreamExt as _;
@@ -31,7 +31,7 @@ use http::{Extensions, StatusCode};
 use pacemaker_client::{LogEntries, log_entries};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tower::ServiceExt as _;
 
 use crate::{Console, session, visitor_connection};
@@ -41,6 +41,9 @@ const ANSWER_MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// How long a page waits for figures that it can do without.
 pub(crate) const OPTIONAL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The longest wait of a form for the backups of a protected application. Proxies often give up after a minute.
+const POINT_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Marks requests that an open page sends to refresh itself. They are answered from the state of this pacemaker, so
 /// that a thousand open pages do not burden the leader.
@@ -296,10 +299,17 @@ impl Visitor {
             self.require_consent(self.json_request(endpoint, &names, body)?)
                 .await?;
         }
-        let (_, body) = self
-            .fetch(self.json_request(endpoint, &names, body)?)
-            .await?;
-        read::<A>(&body)
+        let deadline = Instant::now() + POINT_TIMEOUT;
+        loop {
+            let request = self.json_request(endpoint, &names, body)?;
+            match self.fetch(request).await {
+                // The API has already waited a moment for the backups.
+                Err(Refusal(problem, _))
+                    if problem.code == ProblemCode::ReturnPointPending
+                        && Instant::now() < deadline => {}
+                outcome => return read::<A>(&outcome?.1),
+            }
+        }
     }
 
     /// The same check for a commit that the cluster has yet to fetch. It replaces the instances, as a restart would.

@@ -339,7 +339,7 @@ impl Guard {
 fn pending(text: &str) -> Failure {
     let detail = format!("The cluster is {text}. Repeat the request in a moment.");
     Failure::conflict(
-        "return_point_pending",
+        ProblemCode::ReturnPointPending.as_str(),
         "The request was not carried out yet.",
         detail,
     )
