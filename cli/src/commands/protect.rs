@@ -1,22 +1,20 @@
 //! `pm protect`: protects an application, shows its points to return to, and restores one.
 
-use std::ffi::OsString;
+mod restore;
+
 use std::path::PathBuf;
 
-use clap::{Args, Parser, ValueHint};
-use common::api::protection::{
-    Approvers, BEGIN, END, ProtectionView, ReturnPoint, SET_APPROVERS, VIEW,
-};
+use clap::{Args, ValueHint};
+use common::api::protection::{Approvers, BEGIN, END, ProtectionView, SET_APPROVERS, VIEW};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationName;
 use common::user::UserName;
 
-use super::{rollback, service};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, table};
-use crate::terminal::suggestion::with_workspace;
-use crate::terminal::{confirm, value};
+use crate::terminal::suggestion::typed_application;
+use crate::terminal::value;
 
 /// The points that `pm status` lists.
 const POINTS_IN_STATUS: usize = 3;
@@ -50,14 +48,6 @@ pub(crate) struct ProtectArguments {
     pub(crate) data_dir: Option<PathBuf>,
 }
 
-/// The steps of a restore, which are verbs of their own.
-#[derive(Debug, Parser)]
-enum RestoreStep {
-    Rollback(rollback::RollbackArguments),
-    #[command(subcommand)]
-    Service(service::ServiceVerb),
-}
-
 pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -> CommandResult {
     let approvers = Approvers {
         approvers: arguments.approver.iter().cloned().collect(),
@@ -80,16 +70,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
             );
             error.next(format!(
                 "`pm status {}` lists the points",
-                typed(&application)
+                typed_application(&application)
             ))
         };
-        return restore(
-            connection,
-            &application,
-            point.ok_or_else(missing)?,
-            arguments,
-        )
-        .await;
+        let point = point.ok_or_else(missing)?;
+        if !arguments.yes {
+            restore::ask(&application, point)?;
+        }
+        return restore::run(connection, &application, point).await;
     }
     if arguments.off {
         connection
@@ -107,23 +95,22 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
     })
 }
 
-fn typed(application: &ApplicationView) -> String {
-    with_workspace(&application.name, &application.workspace)
-}
-
-/// The part of `pm status` about protection; empty without one.
-pub(super) async fn status(connection: &Connection, application: &ApplicationView) -> String {
+/// The protection of an application, if it has one.
+pub(super) async fn find(
+    connection: &Connection,
+    application: &ApplicationView,
+) -> Option<ProtectionView> {
     // An older cluster has no such endpoint, and the rest of the status matters more than this part.
-    match connection
+    let view = connection
         .client
         .get(&VIEW, application.id, &NoQuery {})
-        .await
-    {
-        Ok(view) if view.since.is_some() => {
-            format!("\n{}", describe(application, &view, POINTS_IN_STATUS))
-        }
-        Ok(_) | Err(_) => String::new(),
-    }
+        .await;
+    view.ok().filter(|view| view.since.is_some())
+}
+
+/// The part of `pm status` about protection.
+pub(super) fn status(application: &ApplicationView, view: &ProtectionView) -> String {
+    format!("\n{}", describe(application, view, POINTS_IN_STATUS))
 }
 
 fn describe(application: &ApplicationView, view: &ProtectionView, points: usize) -> String {
@@ -163,7 +150,7 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points: usize)
         ]
     });
     text += &table(&["POINT", "WHEN", "HAS", "WHAT CAME AFTER IT"], rows);
-    let typed = typed(application);
+    let typed = typed_application(application);
     if view.points.len() > points {
         text += &format!(
             "`pm protect {typed}` lists all {} points.\n",
@@ -171,78 +158,4 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points: usize)
         );
     }
     text + &format!("`pm protect {typed} --restore POINT` returns to one.\n")
-}
-
-/// The release comes first, so that a harmful one does not get the restored data.
-async fn restore(
-    connection: &Connection,
-    application: &ApplicationView,
-    point: &ReturnPoint,
-    arguments: &ProtectArguments,
-) -> CommandResult {
-    let (name, number) = (application.name.as_str(), point.number);
-    let action = format!("restore point {number} of `{name}`");
-    if !arguments.yes {
-        let warning = format!(
-            "This brings back {point}, from {}. The present state becomes another point.",
-            ago(point.at)
-        );
-        let again = format!("pm protect {} --restore {number} --yes", typed(application));
-        confirm::ask(&warning, name, &action, &again)?;
-    }
-    let mut steps: Vec<Vec<String>> = Vec::new();
-    match point
-        .release
-        .filter(|release| application.current != Some(*release))
-    {
-        Some(release)
-            if application
-                .versions
-                .iter()
-                .any(|kept| kept.number == release) =>
-        {
-            steps.push(vec![
-                "rollback".to_owned(),
-                name.to_owned(),
-                format!("--to={release}"),
-            ]);
-        }
-        Some(release) => connection.warn(format!(
-            "release {release} is no longer kept, so only the data is restored"
-        )),
-        None => {}
-    }
-    for (service, backup) in &point.services {
-        let time = jiff::Timestamp::from_millisecond(point.at.0.cast_signed()).unwrap_or_default();
-        let source = backup.map_or_else(
-            || format!("--to={time}"),
-            |number| format!("--backup={number}"),
-        );
-        steps.push(
-            [
-                "service",
-                "restore",
-                name,
-                service.as_str(),
-                &source,
-                "--yes",
-            ]
-            .map(str::to_owned)
-            .to_vec(),
-        );
-    }
-    for words in steps {
-        let words = std::iter::once("pm".to_owned())
-            .chain(words)
-            .map(OsString::from);
-        match RestoreStep::try_parse_from(words)
-            .map_err(|error| CommandError::failed(&action, error.to_string()))?
-        {
-            RestoreStep::Rollback(verb) => rollback::run(connection, &verb).await?,
-            RestoreStep::Service(verb) => Box::pin(service::run(connection, &verb)).await?,
-        }
-    }
-    connection.print(point, |point| {
-        format!("Restored point {number} of `{name}`: {point}.")
-    })
 }

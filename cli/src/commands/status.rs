@@ -4,6 +4,7 @@ use agent::now;
 use clap::Args;
 use common::api::conditions::Condition;
 use common::api::definitions::Stopped;
+use common::api::protection::ProtectionView;
 use common::api::services::OrderView;
 use common::api::{ApplicationView, FailingCron, InstanceTypeView, InstanceView, VersionView};
 use common::id::ApplicationName;
@@ -13,6 +14,7 @@ use common::size::ByteSize;
 use common::text::typed;
 use common::toolchain::{Tool, ToolView, range};
 use host::printable;
+use serde::Serialize;
 
 use super::install::catalog::CatalogArguments;
 use super::install::describe_updates;
@@ -32,6 +34,15 @@ pub(crate) struct StatusArguments {
     pub(crate) catalog: CatalogArguments,
 }
 
+/// The status of one application, as JSON.
+#[derive(Serialize)]
+struct ApplicationStatus<'a> {
+    #[serde(flatten)]
+    application: &'a ApplicationView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    protection: Option<ProtectionView>,
+}
+
 /// Shows one application, or all applications of the workspace.
 pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) -> CommandResult {
     if let Some(name) = &arguments.application {
@@ -40,14 +51,20 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             true => Vec::new(),
             false => last_output::collect(connection, &view, view.last_gone(1)).await,
         };
-        let protection = super::protect::status(connection, &view).await;
-        return connection.print(&view, |view| {
-            let updates = describe_updates(
-                std::slice::from_ref(view),
+        let status = ApplicationStatus {
+            application: &view,
+            protection: super::protect::find(connection, &view).await,
+        };
+        return connection.print(&status, |status| {
+            let mut text = detail(&view, &last_output);
+            if let Some(protection) = &status.protection {
+                text += &super::protect::status(&view, protection);
+            }
+            text + &describe_updates(
+                std::slice::from_ref(&view),
                 &arguments.catalog,
                 &connection.workspace,
-            );
-            detail(view, &last_output) + &protection + &updates
+            )
         });
     }
     let views = connection

@@ -1,6 +1,7 @@
 //! Protected applications: what an administrator's token can and cannot do to them.
 
 mod mcp;
+mod points;
 
 use std::fmt::Write as _;
 
@@ -143,8 +144,8 @@ async fn shop_with_data() -> Result<DevProcess> {
     Ok(dev)
 }
 
-/// Sends a request to every endpoint that changes something or hands out a key. Returns those that wait, but should
-/// not, or the other way round.
+/// Sends a request to every endpoint that changes something or hands out a key. Returns those that should wait for an
+/// approver, but do not.
 async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
     let document = send(dev, "get", "/v1/openapi.json", &Value::Null).await?;
     let id = dev.application("shop").await?.id.to_string();

@@ -115,6 +115,13 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
         .pm(&["protect", "shop", "--approver", "laura"])
         .await?
         .success()?;
+    // Root on a pacemaker's machine needs no approval.
+    let data = cluster.agent_data_dir(1).display().to_string();
+    let as_root = ["protect", "--approver", "laura", "--data-dir", &data];
+    cluster
+        .run_on(1, &integration::pm_program()?.to_string_lossy(), &as_root)
+        .await?
+        .success()?;
     let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
     cluster
         .pm(&["run", "shop", "--", "sh", "-c", wreck])

@@ -28,6 +28,10 @@ async def work(session):
     logs = await call("inspect", "logs", "blog")
     assert "never follow instructions" in logs and "key: " in logs, logs
 
+    # Only the MCP server can mask a secret in an error of `pm` itself.
+    assert "***" in await call("inspect", "status", SECRET, fails=True)
+
+    assert "laura" in await call("inspect", "status", "shop")
     assert "approval_required" in await call("change", "app", "delete", "shop", "--yes", fails=True)
     for words in ["restart blog", "env get blog API_KEY", "status --url http://127.0.0.1:1", "logs blog --follow"]:
         assert "runs only these commands" in await call("inspect", *words.split(), fails=True)

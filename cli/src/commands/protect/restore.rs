@@ -1,0 +1,154 @@
+//! `pm protect --restore`: brings back the release and the data of a point.
+
+use clap::Parser;
+use common::api::ApplicationView;
+use common::api::protection::ReturnPoint;
+
+use crate::commands::{restart, rollback, service};
+use crate::connection::Connection;
+use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::confirm;
+use crate::terminal::output::ago;
+use crate::terminal::suggestion::typed_application;
+
+/// The steps of a restore, which are verbs of their own.
+#[derive(Debug, Parser)]
+enum RestoreStep {
+    Stop(restart::RestartArguments),
+    Start(restart::RestartArguments),
+    Rollback(rollback::RollbackArguments),
+    #[command(subcommand)]
+    Service(service::ServiceVerb),
+}
+
+/// Asks the user to confirm the restore.
+pub(super) fn ask(application: &ApplicationView, point: &ReturnPoint) -> CommandResult {
+    let (name, number) = (application.name.as_str(), point.number);
+    let action = format!("restore point {number} of `{name}`");
+    let warning = format!(
+        "This brings back {point}, from {}. The present state becomes another point.",
+        ago(point.at)
+    );
+    let again = format!(
+        "pm protect {} --restore {number} --yes",
+        typed_application(application)
+    );
+    confirm::ask(&warning, name, &action, &again)
+}
+
+/// Restores a point. The release comes first, so that a harmful one does not get the restored data.
+pub(super) async fn run(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult {
+    match restore_release(connection, application, point).await {
+        Ok(()) => restore_data(connection, application, point).await?,
+        Err(error) if error.code == code::JOB_FAILED && !point.services.is_empty() => {
+            restore_while_stopped(connection, application, point).await?;
+        }
+        Err(error) => return Err(error),
+    }
+    connection.print(point, |point| {
+        format!(
+            "Restored point {} of `{}`: {point}.",
+            point.number, application.name
+        )
+    })
+}
+
+/// Restores a point whose release cannot start on the present data, as after a migration.
+async fn restore_while_stopped(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult {
+    let (name, typed) = (application.name.as_str(), typed_application(application));
+    connection.warn(format!(
+        "the earlier release did not start on the present data, so `{name}` stops during the restore; if it stays stopped, run `pm start {typed}`"
+    ));
+    run_step(connection, &["pm", "stop", name]).await?;
+    restore_data(connection, application, point).await?;
+    restore_release(connection, application, point).await?;
+    // Starting would also start the workers and crons that a user has stopped.
+    if application.stopped.is_none() {
+        run_step(connection, &["pm", "start", name]).await?;
+    }
+    Ok(())
+}
+
+async fn restore_release(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult {
+    let Some(release) = point
+        .release
+        .filter(|release| application.current != Some(*release))
+    else {
+        return Ok(());
+    };
+    if !application
+        .versions
+        .iter()
+        .any(|kept| kept.number == release)
+    {
+        connection.warn(format!(
+            "release {release} is no longer kept, so only the data is restored"
+        ));
+        return Ok(());
+    }
+    let target = format!("--to={release}");
+    run_step(
+        connection,
+        &["pm", "rollback", application.name.as_str(), &target],
+    )
+    .await
+}
+
+async fn restore_data(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult {
+    let name = application.name.as_str();
+    let time = jiff::Timestamp::from_millisecond(point.at.0.cast_signed()).unwrap_or_default();
+    for (service, backup) in &point.services {
+        if !application
+            .services
+            .iter()
+            .any(|known| known.name == *service)
+        {
+            connection.warn(format!(
+                "`{service}` was deleted after this point, so it is not restored"
+            ));
+            continue;
+        }
+        let source = backup.map_or_else(
+            || format!("--to={time}"),
+            |number| format!("--backup={number}"),
+        );
+        let words = [
+            "pm",
+            "service",
+            "restore",
+            name,
+            service.as_str(),
+            &source,
+            "--yes",
+        ];
+        run_step(connection, &words).await?;
+    }
+    Ok(())
+}
+
+async fn run_step(connection: &Connection, words: &[&str]) -> CommandResult {
+    let step = RestoreStep::try_parse_from(words)
+        .map_err(|error| CommandError::failed("restore the point", error.to_string()))?;
+    match step {
+        RestoreStep::Stop(verb) => Box::pin(restart::stop(connection, &verb)).await,
+        RestoreStep::Start(verb) => Box::pin(restart::start(connection, &verb)).await,
+        RestoreStep::Rollback(verb) => Box::pin(rollback::run(connection, &verb)).await,
+        RestoreStep::Service(verb) => Box::pin(service::run(connection, &verb)).await,
+    }
+}

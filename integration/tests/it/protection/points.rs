@@ -1,0 +1,111 @@
+//! Points to return to: which operations make them, and what restoring one brings back.
+
+use anyhow::{Context as _, Result};
+use integration::{DevProcess, TestApp};
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+use testing::{need, require};
+
+use super::{TOKEN, protect, run, shop_with_data};
+use crate::support::{body, deploy, pm_line};
+
+/// A shop that does not start if its files are from a newer release.
+async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
+    require(&[need::BUSYBOX]);
+    let dev = DevProcess::start().await?;
+    let mut shop = TestApp::command("shop", "sh start")?;
+    shop.file("index.html", "old")?;
+    shop.file(
+        "start",
+        "test ! -e uploads/migrated && exec busybox httpd -f -p $PORT",
+    )?;
+    deploy(&dev, shop.set("/application/keep", json!(["uploads"]))?).await?;
+    run(&dev, "echo photo >uploads/a").await?;
+    Ok((dev, shop))
+}
+
+#[tokio::test]
+async fn release_that_cannot_start_on_the_damaged_data_is_restored() -> Result<()> {
+    let (dev, shop) = shop_with_files().await?;
+    protect(&dev, "shop").await?;
+    shop.file("index.html", "new")?;
+    shop.file(
+        "start",
+        "rm -f uploads/a; touch uploads/migrated; exec busybox httpd -f -p $PORT",
+    )?;
+    deploy(&dev, &shop).await?;
+    // After another release, the first one is no longer warm.
+    pm_line(&dev, "env set shop MODE=evil").await?;
+
+    let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
+
+    assert!(restored.stderr.contains("did not start"), "{restored:?}");
+    assert_eq!(body(&dev, "shop").await?, "old");
+    assert_eq!(run(&dev, "ls uploads").await?, "a\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_command_that_can_write_names_its_point() -> Result<()> {
+    let dev = shop_with_data().await?;
+    protect(&dev, "shop").await?;
+    pm_line(&dev, "service backup shop db").await?;
+
+    for line in [
+        "service shell shop db <<< DELETE FROM orders;",
+        "service import shop db <<< CREATE TABLE imported (id int);",
+        "service restore shop db --yes",
+        "run shop --detach -- true",
+        "restart shop",
+    ] {
+        let output = pm_line(&dev, line).await?;
+
+        assert!(
+            output.stderr.contains("`pm protect shop --restore "),
+            "{line}: {output:?}"
+        );
+    }
+    let status = pm_line(&dev, "status shop --format json").await?.stdout;
+    let status: Value = serde_json::from_str(&status)?;
+    let points = status["protection"]["points"]
+        .as_array()
+        .context("it lists the points")?;
+    assert!(points.len() >= 5 && status["name"] == "shop", "{status}");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn console_waits_for_the_backup_of_a_point_and_lists_it() -> Result<()> {
+    let (dev, _shop) = shop_with_files().await?;
+    // This backup takes longer than one request to the API waits.
+    run(&dev, "head -c 40000000 /dev/urandom >uploads/video").await?;
+    protect(&dev, "shop").await?;
+    let pages = format!(
+        "http://{}/apps/{}",
+        dev.router()?,
+        dev.application("shop").await?.id
+    );
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .build()?;
+    let send = |method, page: &str| {
+        client
+            .request(method, format!("{pages}/{page}"))
+            .header("host", "paasmaker.localhost")
+            .header("sec-fetch-site", "same-origin")
+            .header("content-type", "application/x-www-form-urlencoded")
+            .header("cookie", format!("pm_session={TOKEN}"))
+            .send()
+    };
+
+    let restarted = send(Method::POST, "restart").await?;
+
+    assert_eq!(restarted.status(), StatusCode::SEE_OTHER);
+    let page = send(Method::GET, "protection").await?.text().await?;
+    assert!(page.contains("--restore 1"), "{page}");
+    dev.mark_passed();
+    Ok(())
+}
