@@ -167,8 +167,11 @@ pub struct ForgeTask {
 pub enum ForgeAction {
     /// Find the newest commit of the branch.
     FindCommit,
-    /// The same, with its checks.
-    ReadChecks,
+    /// Find the newest commit, and read its checks.
+    ReadChecks {
+        /// The commit that has already passed. Reading its checks again would only use up the API's rate limit.
+        except: Option<String>,
+    },
     /// Replace the webhooks that have this URL.
     SetHook {
         /// The cluster's address for webhooks.

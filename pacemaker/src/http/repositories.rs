@@ -114,10 +114,22 @@ async fn add_hook(
     if !api.read(|state| state.supports(Feature::RepositoryWatches)) {
         return Ok(None);
     }
-    let result = set_hook(api, application, repository, Some(secret)).await;
+    let url = api.public_url(&HOOK.path_to(&application));
+    let action = ForgeAction::SetHook {
+        url: url.clone(),
+        secret: Some(secret),
+    };
+    let result = ask_forge(api, application, repository, action).await;
     if let (None, Some(forge)) = (&result.error, result.forge) {
-        api.propose(Command::RecordHook(RecordHook { application, forge }))
-            .await?;
+        if repository.watch.hook_url.as_ref() != Some(&url) {
+            remove_hook(api, application, repository).await;
+        }
+        api.propose(Command::RecordHook(RecordHook {
+            application,
+            forge,
+            url,
+        }))
+        .await?;
     }
     Ok(result.error.map(|error| error.why))
 }
@@ -148,33 +160,36 @@ fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
             "Checks are read with the forge's API, so connect the repository by its https address.";
         return Err(Failure::bad_request("repository_invalid", reason));
     }
-    if !watch.waits_for_checks || known.is_some_and(|known| known.branch != wanted.branch) {
+    let needs_deployment = known.is_some_and(|known| {
+        known.branch != wanted.branch
+            || known.folder != wanted.folder
+            || known.last_error().is_some()
+    });
+    if !watch.waits_for_checks || needs_deployment {
         watch.head = None;
     }
     (watch.is_asked, watch.failing) = (watch.waits_for_checks, None);
     Ok(watch)
 }
 
-/// Replaces the webhook at the forge; without a secret, removes it.
-async fn set_hook(
+async fn ask_forge(
     api: &Api,
     id: ApplicationId,
     repository: &Repository,
-    secret: Option<Secret>,
+    action: ForgeAction,
 ) -> ForgeResult {
-    let url = api.public_url(&HOOK.path_to(&id));
     let repositories = Repositories::new(&api.proposer, &api.context, &api.one_offs);
-    repositories
-        .ask_forge(id, repository, ForgeAction::SetHook { url, secret })
-        .await
+    repositories.ask_forge(id, repository, action).await
 }
 
-/// Removes the webhook, if the cluster has created it. One that stays is refused from now on.
+/// Removes the webhook, if the cluster has created it.
 async fn remove_hook(api: &Api, id: ApplicationId, repository: &Repository) {
-    if repository.watch.hook_forge.is_some()
-        && let Some(error) = set_hook(api, id, repository, None).await.error
-    {
-        tracing::warn!(application = %id, reason = error.why, "could not remove the webhook of a disconnected repository");
+    let Some(url) = repository.watch.hook_url.clone() else {
+        return;
+    };
+    let action = ForgeAction::SetHook { url, secret: None };
+    if let Some(error) = ask_forge(api, id, repository, action).await.error {
+        tracing::warn!(application = %id, reason = error.why, "could not remove an old webhook from a repository");
     }
 }
 

@@ -74,7 +74,9 @@ async fn carry_out(
                 _ => ForgeError::Git(error.reason.clone()),
             },
         )?);
-    if *action == ForgeAction::ReadChecks {
+    if let ForgeAction::ReadChecks { except } = action
+        && except.as_ref() != Some(&*commit)
+    {
         let api = ForgeApi::find(repository).await?;
         for (path, pointer) in api.forge.check_lists(commit) {
             for entry in api.list(&path, pointer).await? {
@@ -184,23 +186,26 @@ impl<'a> ForgeApi<'a> {
         Err(ForgeError::Unreadable)
     }
 
-    /// The old webhook goes first, because GitHub refuses a second one with the same URL.
+    /// Replaces the webhooks with this URL. The old ones go last, so that a failure leaves them working.
     async fn set_hook(&self, url: &str, secret: Option<&Secret>) -> Result<(), ForgeError> {
         let hooks = self.list("hooks", "").await?;
-        let old = hooks
+        let ids = hooks
             .iter()
             .filter_map(|hook| self.forge.hook_id(hook, url));
-        for id in old {
-            self.send(Method::DELETE, &format!("/hooks/{id}"), None)
-                .await?;
-        }
+        let mut old: Vec<String> = ids.map(|id| format!("/hooks/{id}")).collect();
         if let Some(secret) = secret {
-            self.send(
-                Method::POST,
-                "/hooks",
-                Some(self.forge.new_hook(url, secret.reveal())),
-            )
-            .await?;
+            let hook = Some(self.forge.new_hook(url, secret.reveal()));
+            // GitHub refuses a second webhook with the same URL.
+            if self.forge == Forge::GitHub
+                && let Some(path) = old.pop()
+            {
+                self.send(Method::PATCH, &path, hook).await?;
+            } else {
+                self.send(Method::POST, "/hooks", hook).await?;
+            }
+        }
+        for path in old {
+            self.send(Method::DELETE, &path, None).await?;
         }
         Ok(())
     }
@@ -233,24 +238,4 @@ fn pause_of(status: StatusCode, headers: &HeaderMap) -> Option<u64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pause(status: u16, headers: &[(&str, u64)]) -> Option<u64> {
-        let headers = headers
-            .iter()
-            .map(|(name, value)| (name.parse().unwrap(), (*value).into()));
-        pause_of(StatusCode::from_u16(status).unwrap(), &headers.collect())
-    }
-
-    #[test]
-    fn only_rate_limits_cause_a_pause() {
-        let reset = ("x-ratelimit-reset", node::tls::wall_clock().0 / 1000 + 600);
-
-        assert_eq!(pause(429, &[("retry-after", 7)]), Some(7));
-        assert_eq!(pause(429, &[]), Some(DEFAULT_PAUSE_SECONDS));
-        let until_reset = pause(403, &[("x-ratelimit-remaining", 0), reset]);
-        assert!(matches!(until_reset, Some(540..=600)), "{until_reset:?}");
-        assert_eq!(pause(403, &[("x-ratelimit-remaining", 12), reset]), None);
-    }
-}
+mod tests;

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,6 +16,8 @@ use super::wait_for_body;
 use crate::support::{body, pm_line};
 
 const PASSWORD: &str = "password-of-ada";
+/// The file in which Gitea logs each request.
+const LOG: &str = "gitea.log";
 const REPOSITORY: &str = "/repos/ada/shop";
 
 struct Gitea {
@@ -55,7 +56,9 @@ impl Gitea {
         }
         let forge = Self {
             url: format!("http://127.0.0.1:{port}"),
-            _server: gitea("web").stdout(Stdio::null()).spawn()?,
+            _server: gitea("web")
+                .stdout(fs::File::create(dev.directory().join(LOG))?)
+                .spawn()?,
         };
         let repository = json!({ "name": "shop", "private": true, "default_branch": "main" });
         eventually("Gitea has the repository", || async {
@@ -202,7 +205,11 @@ async fn webhook_is_created_and_polls_cover_for_it_without_undoing_a_rollback() 
         .send("DELETE", "/users/ada/tokens/second", &Value::Null)
         .await?;
     wait_for_reason(&dev, "refuses the token").await?;
+    pm_line(&dev, "cluster hostname moved.localhost").await?;
     gitea.connect(&dev, "third", "--detach").await?;
+    let moved = gitea.hooks().await?;
+    assert_eq!(moved.len(), 1);
+    assert_ne!(moved[0]["config"]["url"], hooks[0]["config"]["url"]);
     pm_line(&dev, "repository disconnect shop")
         .await?
         .success()?;
@@ -236,6 +243,32 @@ async fn commit_is_deployed_only_once_all_its_checks_have_passed() -> Result<()>
 
     wait_for_body(&dev, "checked").await?;
     assert_eq!(dev.application("shop").await?.versions.len(), 1);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn corrected_folder_is_deployed_and_later_polls_leave_the_api_alone() -> Result<()> {
+    let (dev, gitea) = start().await?;
+    let commit = gitea.push("corrected").await?;
+    gitea.connect(&dev, "first", "--wait-for-checks").await?;
+    gitea.connect(&dev, "second", "--dir=missing").await?;
+    gitea.set_status(&commit, "tests", "success").await?;
+    wait_for_reason(&dev, "the last deployment failed").await?;
+
+    gitea.connect(&dev, "third", "--wait-for-checks").await?;
+
+    wait_for_body(&dev, "corrected").await?;
+    let requests = |path: &str| {
+        fs::read_to_string(dev.directory().join(LOG)).map(|log| log.matches(path).count())
+    };
+    let (checks, polls) = (requests("/status?")?, requests("/info/refs")?);
+    // A poll takes two requests, because git first tries without the token.
+    eventually("the cluster has polled twice", || async {
+        (requests("/info/refs").ok()? >= polls + 4).then_some(())
+    })
+    .await?;
+    assert!(checks > 0 && requests("/status?")? == checks);
     dev.mark_passed();
     Ok(())
 }

@@ -51,6 +51,9 @@ pub struct Watch {
     pub waits_for_checks: bool,
     /// The forge at which it has created the webhook.
     pub hook_forge: Option<Forge>,
+    /// The URL of that webhook. The cluster's address may have changed since.
+    #[serde(default)]
+    pub hook_url: Option<String>,
     /// True if a webhook or a user has asked for a look.
     pub is_asked: bool,
     /// The last request or fetch. A look that began before it is out of date.

@@ -65,7 +65,13 @@ impl RepositoryWatches {
         };
         let watch = &repository.watch;
         let action = if watch.waits_for_checks {
-            ForgeAction::ReadChecks
+            let passed = watch
+                .head
+                .as_ref()
+                .filter(|head| head.verdict == Verdict::Deploy);
+            ForgeAction::ReadChecks {
+                except: passed.map(|head| head.commit.clone()),
+            }
         } else {
             ForgeAction::FindCommit
         };

@@ -11,7 +11,7 @@ use common::forge::Forge;
 use common::forge::checks::Verdict;
 use common::id::{ApplicationId, Generation};
 use common::protocol::Feature;
-use common::repository::Fetched;
+use common::repository::{FetchError, Fetched};
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -43,12 +43,14 @@ pub struct RecordLook {
 }
 
 /// Records that the cluster has created the webhook.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordHook {
     /// The application.
     pub application: ApplicationId,
     /// The forge that has it.
     pub forge: Forge,
+    /// Its URL.
+    pub url: String,
 }
 
 impl LogCommand for RecordLook {
@@ -159,6 +161,7 @@ impl LogCommand for RecordHook {
             .and_then(|known| known.repository.as_mut())
         {
             repository.watch.hook_forge = Some(self.forge);
+            repository.watch.hook_url = Some(self.url.clone());
         }
         Ok(Outcome::Done)
     }
@@ -225,6 +228,16 @@ impl Repository {
         }
     }
 
+    /// The error of the branch's last fetch, if that failed.
+    #[must_use]
+    pub fn last_error(&self) -> Option<&FetchError> {
+        let mut fetches = self.fetches.iter();
+        fetches
+            .rfind(|fetch| fetch.pull_request == BRANCH)?
+            .error
+            .as_ref()
+    }
+
     /// Why the newest commit is not live.
     pub(super) fn explain(&self) -> Option<String> {
         if self.wanted.contains_key(&BRANCH) {
@@ -254,11 +267,7 @@ impl Repository {
             },
         );
         held.or_else(|| {
-            let last = self
-                .fetches
-                .iter()
-                .rfind(|fetch| fetch.pull_request == BRANCH)?;
-            let reason = last.error.as_ref()?.why.lines().next()?;
+            let reason = self.last_error()?.why.lines().next()?;
             Some(format!("the last deployment failed: {reason}"))
         })
     }

@@ -3,6 +3,7 @@
 use common::forge::checks::Verdict;
 use common::id::{ApplicationId, Generation};
 use common::repository::Fetched;
+use common::revision::Revision;
 use common::time::Span;
 use pacemaker_core::command::{Command, RecordFetch, RecordLook};
 use pacemaker_core::records::repositories::{BRANCH, Watch};
@@ -105,4 +106,34 @@ fn repository_that_fails_for_an_hour_is_reported() {
         titles(&world, channel),
         ["could not read its repository for an hour"]
     );
+}
+
+#[test]
+fn polls_never_retry_a_broken_commit() {
+    let mut world = World::new(318, 1);
+    let application = world.deploy_ok(&hello(1)).application;
+    connect(&mut world, application, polling());
+    let began = world.state.applied();
+    let revision = Revision {
+        commit: "c0ffee".to_owned(),
+        author: String::new(),
+        subject: String::new(),
+        is_changed: false,
+    };
+    let failed = RecordFetch {
+        error: None,
+        application,
+        pull_request: BRANCH,
+        asked: look(&mut world, application, began).unwrap(),
+        fetched: Fetched {
+            revision: Some(revision),
+            ..Fetched::default()
+        },
+        failure: Some("the build failed".to_owned()),
+    };
+
+    world.apply(&Command::RecordFetch(failed)).unwrap();
+
+    let began = world.state.applied();
+    assert_eq!(look(&mut world, application, began), None);
 }
