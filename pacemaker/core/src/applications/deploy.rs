@@ -118,7 +118,7 @@ impl State {
                 .spec
                 .instance_types
                 .iter()
-                .filter(|one| one.runtime.image().is_some())
+                .filter(|spec| spec.runtime.image().is_some())
                 .cloned()
                 .collect(),
         })
@@ -181,12 +181,20 @@ impl Deploy {
         let built = built
             .map(|digest| find_package(state, digest))
             .transpose()?;
-        if self.revision.as_ref().is_some_and(|one| !one.is_short()) {
+        if self
+            .revision
+            .as_ref()
+            .is_some_and(|revision| !revision.is_short())
+        {
             return Err(RejectionCode::LimitExceeded.with(
                 "each text that describes a commit can have at most 200 characters".to_owned(),
             ));
         }
-        if self.origin.as_ref().is_some_and(|one| !one.is_short()) {
+        if self
+            .origin
+            .as_ref()
+            .is_some_and(|origin| !origin.is_short())
+        {
             return Err(RejectionCode::LimitExceeded
                 .with("the origin of a source can have at most 500 bytes".to_owned()));
         }
@@ -410,8 +418,8 @@ impl Transition<'_> {
 /// True if no later version has the credentials of one of its services, which backups and exports need.
 pub(super) fn is_last_user(application: &Application, version: &Version) -> bool {
     let is_last = |service: &ServiceSpec| {
-        let last = application.versions.values().rfind(|one| {
-            let credentials = one.credentials.as_ref();
+        let last = application.versions.values().rfind(|release| {
+            let credentials = release.credentials.as_ref();
             credentials.is_some_and(|all| all.contains_key(service.name.as_str()))
         });
         service.has_data() && last.is_some_and(|last| last.number == version.number)
@@ -429,7 +437,7 @@ pub(crate) fn is_removable(application: &Application, version: &Version) -> bool
         && application
             .versions
             .values()
-            .flat_map(|one| one.adopted.values())
+            .flat_map(|release| release.adopted.values())
             .all(|origin| *origin != version.number)
         && application.warm.map(|warm| warm.version) != number
         && !application.is_kept_for_point(version.number)

@@ -67,6 +67,8 @@ impl State {
 
     /// The changes of the table since a generation, for a client that has the table of that generation. They contain
     /// the complete routes of each application with any change, but not applications that were removed since.
+    ///
+    /// Only the scheduler's benchmark calls this. The index behind it stays, because released snapshots contain it.
     pub fn routes_since(
         &self,
         after: Generation,

@@ -58,7 +58,10 @@ impl State {
             RejectionCode::Invalid.with(text)
         };
         let found = || {
-            let instance = self.instances.get(&id).filter(|one| one.assigned)?;
+            let instance = self
+                .instances
+                .get(&id)
+                .filter(|instance| instance.assigned)?;
             let application = self.applications.get(&instance.application)?;
             let version = application.current_version()?;
             let spec = version.instance_type(&instance.instance_type)?;
@@ -134,15 +137,15 @@ impl Transition<'_> {
     /// replacement, and is surplus then.
     pub(super) fn cancel_sibling_moves(&mut self, failed: &Instance) {
         let application = self.state.applications.get(&failed.application);
-        let version = application.and_then(|one| one.versions.get(&failed.version));
+        let version = application.and_then(|application| application.versions.get(&failed.version));
         let moving: Vec<InstanceId> = version
             .into_iter()
             .flat_map(|version| self.state.instances_of(version))
-            .filter(|one| one.is_moving && one.instance_type == failed.instance_type)
-            .filter(|one| one.id != failed.id)
+            .filter(|other| other.is_moving && other.instance_type == failed.instance_type)
+            .filter(|other| other.id != failed.id)
             // One that has left the table must return first, or it would be the surplus one.
-            .filter(|one| one.exposure != Exposure::Withdrawn)
-            .map(|one| one.id)
+            .filter(|other| other.exposure != Exposure::Withdrawn)
+            .map(|other| other.id)
             .collect();
         for id in moving {
             if let Some(instance) = self.instance(id) {

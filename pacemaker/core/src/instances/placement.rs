@@ -55,7 +55,9 @@ pub(crate) fn placement_deadlines(
         .flat_map(|version| &version.instances)
         .filter_map(|id| state.instances.get(id))
         .filter_map(move |instance| {
-            if let Some(since) = instance.draining_since.filter(|_| instance.assigned) {
+            if instance.assigned
+                && let Some(since) = instance.draining_since
+            {
                 return Some(since.after(limit));
             }
             presumed_stopped_at(state, instance, elected)
@@ -71,9 +73,10 @@ fn presumed_stopped_at(
     instance: &Instance,
     elected: Timestamp,
 ) -> Option<Timestamp> {
-    state
-        .may_still_run_until(instance, elected)
-        .filter(|_| !instance.wants_process())
+    if instance.wants_process() {
+        return None;
+    }
+    state.may_still_run_until(instance, elected)
 }
 
 /// Lost instances that were removed are in no desired state, but a successor may wait for them.

@@ -124,13 +124,14 @@ impl State {
             };
             groups.extend(version.spec.instance_types.iter().map(|spec| {
                 let instances = self.instances_of(version);
-                let members =
-                    instances.filter(|one| one.instance_type == spec.name && one.wants_process());
+                let members = instances.filter(|instance| {
+                    instance.instance_type == spec.name && instance.wants_process()
+                });
                 TypeGroup {
                     application,
                     version,
                     spec,
-                    placements: members.map(|one| (one, one.node)).collect(),
+                    placements: members.map(|instance| (instance, instance.node)).collect(),
                 }
             }));
         }
@@ -165,7 +166,10 @@ fn count_by_key<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 
 fn usage<'a>(reports: &'a NodeReports, instance: &Instance) -> Option<&'a Usage> {
     let mut instances = reports.hearts.get(&instance.node)?.report.instances.iter();
-    instances.find(|one| one.id == instance.id)?.usage.as_ref()
+    instances
+        .find(|report| report.id == instance.id)?
+        .usage
+        .as_ref()
 }
 
 /// True unless its heart reports that an instance has written no files that would be lost with it.
@@ -208,17 +212,19 @@ impl<'a> Model<'a> {
 
     /// Moves one instance if that serves the goal. Returns false if nothing was moved.
     fn improve(&mut self, group: &mut TypeGroup<'_>, goal: Goal) -> bool {
+        if self.moves.len() >= MOVES_MAX {
+            return false;
+        }
         let tally = self.tally(group);
         let is_worthwhile = |at: NodeId| match goal {
             Goal::Spread => tally.on_node(at) > 1,
             Goal::Level => self.total(at) > self.emptiest.saturating_add(1),
         };
-        let movable = group.placements.iter().filter(|(one, at)| {
-            one.node == *at && is_worthwhile(*at) && !may_have_files(self.reports, one)
+        let movable = group.placements.iter().filter(|(instance, at)| {
+            instance.node == *at && is_worthwhile(*at) && !may_have_files(self.reports, instance)
         });
         let fullest = movable.max_by_key(|(_, at)| self.rank(group, &tally, *at));
-        let Some((instance, from)) = fullest.filter(|_| self.moves.len() < MOVES_MAX).copied()
-        else {
+        let Some((instance, from)) = fullest.copied() else {
             return false;
         };
         let helps = |to: NodeId| {
@@ -238,7 +244,11 @@ impl<'a> Model<'a> {
                 }
             }
         };
-        let size = group.version.package.as_ref().map_or(0, |one| one.size);
+        let size = group
+            .version
+            .package
+            .as_ref()
+            .map_or(0, |package| package.size);
         let needed = self.memory_of(group, instance);
         let fits = |to: NodeId| {
             let heart = self.reports.hearts.get(&to);
@@ -323,7 +333,11 @@ impl<'a> Model<'a> {
 
     /// The bytes that a node would lack if it got `extra`. Zero if it has not reported its memory.
     fn memory_shortfall(&self, node: NodeId, extra: u64) -> u64 {
-        let load = self.reports.hearts.get(&node).map(|one| one.report.load);
+        let load = self
+            .reports
+            .hearts
+            .get(&node)
+            .map(|heart| heart.report.load);
         let free = load.filter(|load| load.memory_total > 0);
         let added = self.added.get(&node).copied().unwrap_or_default();
         free.map_or(0, |load| {
