@@ -201,9 +201,24 @@ fn reference_in_the_manual_matches_the_help() {
     );
 }
 
+/// The kind of error in an example of the manual, which is cut where the shell's own syntax begins.
+fn error_in(example: &str) -> Option<clap::error::ErrorKind> {
+    let ends = [" &&", " #", " >", " <", " |", " \\", " …"];
+    let command = ends
+        .iter()
+        .fold(example, |line, end| line.split(end).next().unwrap());
+    // The cut may be inside the quotes of a one-off command.
+    let command = command
+        .split_once(" -- ")
+        .map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
+    let words = common::launch::words(&command).unwrap();
+    let error = Arguments::read(words.into_iter().map(std::ffi::OsString::from)).err()?;
+    Some(error.kind())
+}
+
 #[test]
-fn examples_in_the_manual_use_only_verbs_and_flags_that_exist() {
-    use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
+fn examples_in_the_manual_fit_the_command_line() {
+    use clap::error::ErrorKind::{DisplayHelp, DisplayVersion};
     let (mut checked, mut wrong) = (0, Vec::new());
     for (path, page) in crate::embedded_manual::MANUAL.pages() {
         let blocks = page
@@ -214,19 +229,33 @@ fn examples_in_the_manual_use_only_verbs_and_flags_that_exist() {
             .flat_map(str::lines)
             .filter(|line| line.starts_with("pm "))
         {
-            let command = [" -- ", " &&", " #", " >", " <", " |", " \\"]
-                .iter()
-                .fold(line, |line, end| line.split(end).next().unwrap());
-            let words = common::launch::words(command).unwrap();
-
-            let error = Arguments::read(words.into_iter().map(std::ffi::OsString::from)).err();
+            // This example takes its application from the project's directory.
+            let example = line.replace("pm open  ", "pm open shop");
+            let error =
+                error_in(&example).filter(|kind| !matches!(kind, DisplayHelp | DisplayVersion));
 
             checked += 1;
-            wrong.extend(
-                error
-                    .filter(|error| matches!(error.kind(), InvalidSubcommand | UnknownArgument))
-                    .map(|_| (path, line)),
-            );
+            wrong.extend(error.map(|kind| (path, line, kind)));
+        }
+    }
+    assert!(checked > 200 && wrong.is_empty(), "{checked}: {wrong:#?}");
+}
+
+/// Commands in sentences often leave out their arguments.
+#[test]
+fn sentences_in_the_manual_name_only_verbs_and_flags_that_exist() {
+    use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
+    let (mut checked, mut wrong) = (0, Vec::new());
+    for (path, page) in crate::embedded_manual::MANUAL.pages() {
+        let page = page.replace('\n', " ").replace("pm COMMAND", "pm status");
+        for command in page
+            .split('`')
+            .filter(|text| text.starts_with("pm ") && !text.contains(['[', '<']))
+        {
+            checked += 1;
+            if matches!(error_in(command), Some(InvalidSubcommand | UnknownArgument)) {
+                wrong.push((path, command.to_owned()));
+            }
         }
     }
     assert!(checked > 200 && wrong.is_empty(), "{checked}: {wrong:#?}");
