@@ -52,6 +52,15 @@ async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
     for command in commands(PRODUCTION) {
+        if command.starts_with("pm service standby") {
+            // The primary must be on the server that will die.
+            let moved = servers
+                .try_run("pm service move shop db --to 2 --yes")
+                .await?;
+            if !moved.stderr.contains("already") {
+                moved.success()?;
+            }
+        }
         let line = match command.split(' ').take(3).collect::<Vec<_>>()[..] {
             [_, "cluster", "bucket"] => {
                 let command = command.replace("NAME", ACCESS_KEY);
@@ -121,20 +130,20 @@ async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<
     let receivers = Receivers::start(&servers.network.observer().to_string()).await?;
 
     go_to_production(&servers, &receivers).await?;
-    sql("CREATE TABLE orders AS SELECT 4711").await?;
+    sql("CREATE TABLE orders AS SELECT 4711 AS id").await?;
     servers.network.cut_power(&[2])?;
     receivers.wait_for("/hook", "is down").await?;
+    let hostname = format!("web.shop.default.{}", servers.hostname(1));
+    servers.serves(1, (&hostname, "/"), "open").await?;
+    eventually("the standby has taken over", || async {
+        sql("UPDATE orders SET id = id").await.ok()
+    })
+    .await?;
     for command in commands(DEAD_SERVER) {
         run_with_approvals(&servers, &command).await?;
     }
 
-    servers
-        .serves(
-            4,
-            (&format!("web.shop.default.{}", servers.hostname(1)), "/"),
-            "open",
-        )
-        .await?;
+    servers.serves(4, (&hostname, "/"), "open").await?;
     assert!(sql("SELECT * FROM orders").await?.contains("4711"));
     let status = || servers.run("pm cluster status");
     if eventually("the cluster has no problem", || async {
