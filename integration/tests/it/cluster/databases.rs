@@ -74,6 +74,25 @@ async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
     Ok(())
 }
 
+/// Protects `shop`, with `laura` as its approver.
+async fn protect_shop(cluster: &NamespaceCluster) -> Result<()> {
+    let client = cluster.client()?;
+    invite(&client).await?;
+    accept_invitation(&client).await?;
+    cluster
+        .pm(&["protect", "shop", "--approver", "laura"])
+        .await?
+        .success()?;
+    // Root on a pacemaker's machine needs no approval.
+    let data = cluster.agent_data_dir(1).display().to_string();
+    let as_root = ["protect", "--approver", "laura", "--data-dir", &data];
+    cluster
+        .run_on(1, &integration::pm_program()?.to_string_lossy(), &as_root)
+        .await?
+        .success()?;
+    Ok(())
+}
+
 /// Runs a command that must wait for an approver, and repeats it after the approval.
 async fn run_approved(cluster: &NamespaceCluster, command: &[&str]) -> Result<()> {
     let refusal = cluster.pm(command).await?.failure()?.stderr;
@@ -109,19 +128,7 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
     query(&url, "CREATE TABLE orders AS SELECT 7")
         .await
         .context("the database answers")?;
-    invite(&client).await?;
-    accept_invitation(&client).await?;
-    cluster
-        .pm(&["protect", "shop", "--approver", "laura"])
-        .await?
-        .success()?;
-    // Root on a pacemaker's machine needs no approval.
-    let data = cluster.agent_data_dir(1).display().to_string();
-    let as_root = ["protect", "--approver", "laura", "--data-dir", &data];
-    cluster
-        .run_on(1, &integration::pm_program()?.to_string_lossy(), &as_root)
-        .await?
-        .success()?;
+    protect_shop(&cluster).await?;
     let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
     cluster
         .pm(&["run", "shop", "--", "sh", "-c", wreck])
