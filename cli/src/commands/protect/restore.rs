@@ -3,10 +3,11 @@
 use clap::Parser;
 use common::api::ApplicationView;
 use common::api::protection::ReturnPoint;
+use common::job::StepName;
 
 use crate::commands::{restart, rollback, service};
 use crate::connection::Connection;
-use crate::error::{CommandError, CommandResult, code};
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::output::ago;
 use crate::terminal::suggestion::typed_application;
@@ -44,7 +45,11 @@ pub(super) async fn run(
 ) -> CommandResult {
     match restore_release(connection, application, point).await {
         Ok(()) => restore_data(connection, application, point).await?,
-        Err(error) if error.code == code::JOB_FAILED && !point.services.is_empty() => {
+        Err(error) if is_failed_start(&error) && !point.services.is_empty() => {
+            connection.warn(format!(
+                "the earlier release did not start on the present data: {}",
+                error.reason
+            ));
             restore_while_stopped(connection, application, point).await?;
         }
         Err(error) => return Err(error),
@@ -57,6 +62,15 @@ pub(super) async fn run(
     })
 }
 
+fn is_failed_start(error: &CommandError) -> bool {
+    let step = error.failure.as_ref().map(|failure| failure.step);
+    // Exclusive types start during the promotion.
+    matches!(
+        step,
+        Some(StepName::Start | StepName::Healthy | StepName::Promote)
+    )
+}
+
 /// Restores a point whose release cannot start on the present data, as after a migration.
 async fn restore_while_stopped(
     connection: &Connection,
@@ -64,17 +78,19 @@ async fn restore_while_stopped(
     point: &ReturnPoint,
 ) -> CommandResult {
     let (name, typed) = (application.name.as_str(), typed_application(application));
-    connection.warn(format!(
-        "the earlier release did not start on the present data, so `{name}` stops during the restore; if it stays stopped, run `pm start {typed}`"
+    connection.inform(&format!(
+        "stopping `{name}` for the restore; if that is interrupted, repeat this command, and then run `pm start {typed}`"
     ));
     run_step(connection, &["pm", "stop", name]).await?;
-    restore_data(connection, application, point).await?;
     restore_release(connection, application, point).await?;
-    // Starting would also start the workers and crons that a user has stopped.
-    if application.stopped.is_none() {
-        run_step(connection, &["pm", "start", name]).await?;
+    restore_data(connection, application, point).await?;
+    if application.stopped.is_some() {
+        connection.warn(format!(
+            "`{name}` stays stopped, because its workers and crons were stopped before: `pm start {typed}` starts everything"
+        ));
+        return Ok(());
     }
-    Ok(())
+    run_step(connection, &["pm", "start", name]).await
 }
 
 async fn restore_release(
