@@ -1,6 +1,6 @@
 //! Databases that the cluster runs, on machines that lose their power.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use common::api::NoQuery;
 use common::api::protection::VIEW;
 use common::api::recovery::ARCHIVE;
@@ -93,10 +93,12 @@ async fn protect_shop(cluster: &NamespaceCluster) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command that must wait for an approver, and repeats it after the approval.
+/// Runs a command, and repeats it after an approval if it asks for one.
 async fn run_approved(cluster: &NamespaceCluster, command: &[&str]) -> Result<()> {
-    let refusal = cluster.pm(command).await?.failure()?.stderr;
-    ensure!(refusal.contains("/approvals/"), "{refusal}");
+    let output = cluster.pm(command).await?;
+    if !output.stderr.contains("/approvals/") {
+        return output.success().map(drop);
+    }
     approve(&cluster.client()?, PASSWORD).await?;
     cluster.pm(command).await?.success().map(drop)
 }
@@ -162,6 +164,7 @@ async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -
             .ok()
     })
     .await?;
+    // This needs no approval if the first scheduled backup was complete before the loss.
     run_approved(&cluster, &["protect", "shop", "--restore", "1", "--yes"]).await?;
 
     eventually("another server has the order", || async {
