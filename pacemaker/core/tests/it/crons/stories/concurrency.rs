@@ -144,7 +144,7 @@ fn slot_still_queued_when_the_next_is_due_is_reported_as_skipped() {
             (RunPhase::Skipped(SkipReason::Overlap), 1)
         ]
     );
-    assert!(runs[0].words.contains("as many requests"), "{runs:?}");
+    assert!(runs[0].words.contains("concurrent requests"), "{runs:?}");
 }
 
 #[test]
