@@ -144,7 +144,7 @@ impl History {
     /// Waits until `more` writes that start from now on have been acknowledged.
     ///
     /// # Errors
-    /// If that takes too long, a write is refused, or there are no more writes.
+    /// If the wait times out, a write is refused, or the writers have used up their writes.
     pub async fn wait_for(&self, more: usize) -> Result<()> {
         let from = Instant::now();
         self.shared.allow(more);

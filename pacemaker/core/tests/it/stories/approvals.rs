@@ -1,4 +1,4 @@
-//! Requests that wait for an approver: who is told, who may approve them, and for how long.
+//! Approval requests: notifications, the check of the approver, and expiry.
 
 use common::api::protection::ApprovalView;
 use common::digest::Digest;
