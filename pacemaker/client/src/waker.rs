@@ -1,5 +1,6 @@
 //! Asks hearts to start sleeping instances, and to keep them awake. No pacemaker takes part.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use common::routing_table::{Sleep, WAKE_PATH};
 use common::secret::Secret;
 use host::{Backoff, error_chain};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
+use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Connections;
@@ -23,6 +25,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time in which a living machine refuses a connection.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The time in which a forwarder closes a connection that its program has refused.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Wakes instances; clones share their connections.
 #[derive(Clone, Debug)]
@@ -62,18 +67,33 @@ impl Waker {
             }
             // Unlike the API, tunnels accept expired certificates.
             let dialer = self.connections.dialer();
-            let (woken, probe) = tokio::join!(
+            let (woken, is_asleep) = tokio::join!(
                 timeout(REFUSAL_TIMEOUT, dialer.wake(instance, address.ip())),
-                timeout(REFUSAL_TIMEOUT, dialer.connect(address.into())),
+                self.is_asleep(address),
             );
             if matches!(woken, Ok(Ok(()))) {
                 return true;
             }
-            let is_asleep = matches!(probe, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused);
             if !is_asleep || Instant::now() > deadline {
                 return false;
             }
             sleep_until(Instant::now() + retry.next_wait()).await;
+        }
+    }
+
+    /// True if the machine is alive, but no program listens at this address.
+    async fn is_asleep(&self, address: SocketAddr) -> bool {
+        let connecting = self.connections.dialer().connect(address.into());
+        match timeout(REFUSAL_TIMEOUT, connecting).await {
+            // A forwarder still accepts connections for a moment after its program has stopped.
+            Ok(Ok(mut stream)) => {
+                matches!(timeout(CLOSE_TIMEOUT, stream.read_u8()).await, Ok(Err(_)))
+            }
+            Ok(Err(error)) => matches!(
+                error.kind(),
+                ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset
+            ),
+            Err(_elapsed) => false,
         }
     }
 
@@ -109,5 +129,56 @@ impl Waker {
             return Err(status.to_string());
         }
         Ok(status.is_success())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::id::NodeId;
+    use common::time::Span;
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Wakes the instance at `address` through an agent that dies during the first request, and then returns.
+    async fn wake_during_restart(address: SocketAddr) -> bool {
+        let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let sleep = Sleep {
+            node: NodeId(1),
+            api: format!("http://{}", agent.local_addr().unwrap()),
+            after: Span::seconds(5),
+        };
+        tokio::spawn(async move {
+            drop(agent.accept().await.unwrap());
+            let (mut client, _) = agent.accept().await.unwrap();
+            client
+                .read_buf(&mut Vec::with_capacity(1024))
+                .await
+                .unwrap();
+            client
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .await
+                .unwrap();
+        });
+        let token = Secret::new("token".to_owned());
+        let waker = Waker::new(Connections::new(None).unwrap(), &token);
+        waker.wake(InstanceId(1), address, &sleep).await
+    }
+
+    #[tokio::test]
+    async fn stopped_instance_waits_for_its_agent_although_its_forwarder_accepts() {
+        let forwarder = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = forwarder.local_addr().unwrap();
+        tokio::spawn(async move { drop(forwarder.accept().await.unwrap()) });
+
+        assert!(wake_during_restart(address).await);
+    }
+
+    #[tokio::test]
+    async fn running_instance_does_not_wait_for_its_agent() {
+        let instance = TcpListener::bind("127.0.0.1:0").await.unwrap();
+
+        assert!(!wake_during_restart(instance.local_addr().unwrap()).await);
     }
 }
