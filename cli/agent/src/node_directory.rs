@@ -127,6 +127,7 @@ pub struct NodeAddresses {
 /// # Errors
 /// If there is no such node, or this user may not read its files.
 pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error> {
+    refuse_dev_directory(path)?;
     let action = format!("ask the agent with the data directory {}", path.display());
     let addresses = path.join(ADDRESSES_FILE);
     let text = fs::read(&addresses).map_err(|error| Error::new(action.clone(), error))?;
@@ -141,6 +142,14 @@ pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error>
         )
     };
     Ok((identity.ok_or_else(not_found)?, addresses))
+}
+
+fn refuse_dev_directory(path: &Path) -> Result<(), Error> {
+    if path.join("secrets.json").exists() {
+        let action = format!("use the data directory {}", path.display());
+        return Err(Error::new(action, Reason::DirectoryOfDev));
+    }
+    Ok(())
 }
 
 /// The identity and record of this machine's node, whether or not its agent is running; none before it has joined.
@@ -179,10 +188,7 @@ impl NodeDirectory {
     }
 
     fn from_locked(locked: LockedDirectory) -> Result<Self, Error> {
-        if locked.path().join("secrets.json").exists() {
-            let action = format!("use the data directory {}", locked.path().display());
-            return Err(Error::new(action, Reason::DirectoryOfDev));
-        }
+        refuse_dev_directory(locked.path())?;
         // The previous process no longer listens at these addresses.
         locked.remove(ADDRESSES_FILE)?;
         Ok(Self(locked))
@@ -330,8 +336,10 @@ mod tests {
         fs::create_dir(&path).unwrap();
         fs::write(path.join("secrets.json"), "{}").unwrap();
 
-        let refused = NodeDirectory::lock(&path).unwrap_err();
+        let not_locked = NodeDirectory::lock(&path).unwrap_err();
+        let not_asked = running_node(&path).unwrap_err();
 
-        assert!(matches!(refused.reason, Reason::DirectoryOfDev));
+        assert!(matches!(not_locked.reason, Reason::DirectoryOfDev));
+        assert!(matches!(not_asked.reason, Reason::DirectoryOfDev));
     }
 }
