@@ -101,7 +101,7 @@ impl CommandRunner {
             Ok(matches) => matches,
             Err(error) => {
                 return (
-                    error.render().to_string(),
+                    self.mask_and_cut(error.render().to_string()),
                     error.kind() != ErrorKind::DisplayHelp,
                 );
             }
@@ -164,7 +164,11 @@ impl CommandRunner {
 
     /// An output as a JSON value, which no text in it can leave.
     fn present(&self, output: &[u8]) -> Value {
-        let mut text = String::from_utf8_lossy(output).into_owned();
+        let text = self.mask_and_cut(String::from_utf8_lossy(output).into_owned());
+        serde_json::from_str(&text).unwrap_or(Value::String(text))
+    }
+
+    fn mask_and_cut(&self, mut text: String) -> String {
         for secret in &self.secrets {
             let escaped = json!(secret).to_string();
             text = text
@@ -172,11 +176,11 @@ impl CommandRunner {
                 .replace(&escaped[1..escaped.len() - 1], "***");
         }
         match text.len().checked_sub(OUTPUT_MAX_BYTES) {
-            Some(surplus) => json!(format!(
+            Some(surplus) => format!(
                 "[the beginning is cut]{}",
                 &text[text.ceil_char_boundary(surplus)..]
-            )),
-            None => serde_json::from_str(&text).unwrap_or(Value::String(text)),
+            ),
+            None => text,
         }
     }
 }

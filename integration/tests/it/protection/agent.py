@@ -30,6 +30,11 @@ async def work(session):
 
     # Only the MCP server can mask a secret in an error of `pm` itself.
     assert "***" in await call("inspect", "status", SECRET, fails=True)
+    assert "***" in await call("inspect", SECRET, fails=True)
+
+    # This error quotes all of the name.
+    long = await call("inspect", "status", "é" * 50_000, fails=True)
+    assert "[the beginning is cut]" in long and len(long.encode()) < 40_000, len(long)
 
     assert "laura" in await call("inspect", "status", "shop")
     assert "approval_required" in await call("change", "app", "delete", "shop", "--yes", fails=True)
