@@ -31,11 +31,18 @@ tokio::task_local! {
     static COPY: RefCell<State>;
     /// The story of its job.
     static STORY: RefCell<JobStory>;
+    /// Set if the real request follows the dry run.
+    static TRY_OUT: ();
 }
 
 /// True within a dry run.
 pub(super) fn is_dry_run() -> bool {
     COPY.try_with(|_| ()).is_ok()
+}
+
+/// True within [`try_out`], which must refuse whatever the real request would refuse.
+pub(super) fn is_try_out() -> bool {
+    TRY_OUT.try_with(|()| ()).is_ok()
 }
 
 impl Api {
@@ -169,7 +176,9 @@ pub(super) async fn try_out(
 ) -> Result<(Generation, State, Vec<Difference>), Response> {
     let copy = api.replica.copy().state;
     let before = copy.applied();
-    let handled = async { (next.run(request).await, COPY.with(RefCell::take)) };
+    let handled = TRY_OUT.scope((), async {
+        (next.run(request).await, COPY.with(RefCell::take))
+    });
     let (mut response, after) = COPY
         .scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled))
         .await;

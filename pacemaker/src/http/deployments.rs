@@ -24,7 +24,7 @@ use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
 
 use self::request::Submission;
-use super::comparison::is_dry_run;
+use super::comparison::{is_dry_run, is_try_out};
 use crate::duties::images::look_up;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::Call;
@@ -163,7 +163,8 @@ async fn deploy(
 async fn check_source(api: &Api, caller: &Caller, request: &DeploymentRequest) -> ApiResult<()> {
     let source = &request.content.source;
     api.read(|state| state.check_before_upload(source, &request.checked.spec))?;
-    if !is_dry_run() {
+    // A request that only leads to the upload must not use up an approval.
+    if !is_dry_run() || is_try_out() {
         packages::check_usable(api, caller, source).await?;
     } else if !api.read(|state| state.has_package(source)) {
         let package = PackageReference {
