@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use integration::{DevProcess, TestApp, eventually};
 use serde_json::{Value, json};
 
+use crate::protection::protect;
 use crate::support::{body, deploy};
 
 /// One screen.
@@ -151,6 +152,18 @@ async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Resu
 async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &version("good")?).await?;
+    crash_is_rolled_back(dev).await
+}
+
+#[tokio::test]
+async fn automatic_rollback_of_a_protected_application_needs_no_approval() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    deploy(&dev, &version("good")?).await?;
+    protect(&dev, "victim").await?;
+    crash_is_rolled_back(dev).await
+}
+
+async fn crash_is_rolled_back(dev: DevProcess) -> Result<()> {
     deploy(&dev, &version("dies-later")?).await?;
 
     let is_back = || async {

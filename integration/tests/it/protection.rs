@@ -1,5 +1,6 @@
 //! Protected applications: what an administrator's token can and cannot do to them.
 
+mod approvals;
 mod mcp;
 mod points;
 
@@ -99,6 +100,21 @@ pub(crate) async fn approve(client: &Client, password: &str) -> Result<()> {
     Ok(client
         .change(&APPROVE, request.number, &login, None)
         .await?)
+}
+
+/// Runs a command that must wait for exactly one approval.
+async fn with_approval(dev: &DevProcess, line: &str) -> Result<()> {
+    let refusal = pm_line(dev, line)
+        .await
+        .map_err(|error| format!("{error:#}"));
+    ensure!(
+        refusal
+            .as_ref()
+            .is_err_and(|text| text.contains("/approvals/")),
+        "{line}: {refusal:?}"
+    );
+    approve(&dev.client()?, PASSWORD).await?;
+    pm_line(dev, line).await.map(drop)
 }
 
 async fn run(dev: &DevProcess, script: &str) -> Result<String> {

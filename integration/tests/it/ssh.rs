@@ -10,6 +10,7 @@ use testing::{need, require};
 use tokio::process::Command;
 
 use crate::databases::{POSTGRES, application};
+use crate::protection::protect;
 use crate::support::{body, deploy, typed};
 
 /// Commands that only have to succeed.
@@ -327,6 +328,36 @@ async fn ssh_key_grants_only_the_permissions_of_its_user() -> Result<()> {
         cluster.assert_refused(&line, reason).await?;
     }
     access_is_revoked(&cluster).await?;
+    cluster.dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn ssh_key_of_an_administrator_cannot_destroy_a_protected_application() -> Result<()> {
+    require(&[need::SSH]);
+    let cluster = SshCluster::open().await?;
+    deploy(&cluster.dev, &application("shop", POSTGRES, "true")?).await?;
+    let query = |sql| cluster.query("ada", "shop", sql);
+    cluster
+        .run(&query("create table t as select $$kept$$"))
+        .await?;
+    protect(&cluster.dev, "shop").await?;
+
+    cluster.run(&query("drop table t")).await?;
+    for line in ["ssh ada delete shop --yes", "ssh ada protect shop --off"] {
+        cluster.assert_refused(line, "/approvals/").await?;
+    }
+    cluster
+        .assert_refused(
+            "ssh ada protect --approver ada --data-dir data",
+            "which a session does not have",
+        )
+        .await?;
+    cluster
+        .run("ssh ada protect shop --restore 1 --yes")
+        .await?;
+
+    cluster.prints(&query("table t"), "kept").await?;
     cluster.dev.mark_passed();
     Ok(())
 }
