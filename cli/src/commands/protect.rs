@@ -73,11 +73,11 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
                 typed_application(&application)
             ))
         };
-        let point = point.ok_or_else(missing)?;
+        let point = restore::remainder(connection, &application, point.ok_or_else(missing)?)?;
         if !arguments.yes {
-            restore::ask(&application, point)?;
+            restore::ask(&application, &point)?;
         }
-        return restore::run(connection, &application, point).await;
+        return restore::run(connection, &application, &point).await;
     }
     if arguments.off {
         connection

@@ -22,6 +22,43 @@ enum RestoreStep {
     Service(service::ServiceVerb),
 }
 
+/// The part of a point that can still be restored. Prints a warning for the rest.
+pub(super) fn remainder(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult<ReturnPoint> {
+    let mut point = point.clone();
+    let is_gone = |release| {
+        application
+            .versions
+            .iter()
+            .all(|kept| kept.number != release)
+    };
+    if let Some(release) = point.release.take_if(|release| is_gone(*release)) {
+        connection.warn(format!(
+            "release {release} is no longer kept, so only the data is restored"
+        ));
+    }
+    point.services.retain(|service, _| {
+        let exists = application.services.iter().any(|known| known.name == *service);
+        if !exists {
+            connection.warn(format!(
+                "`{service}` was deleted after this point, so its data is not restored, and a release that uses it gets an empty one"
+            ));
+        }
+        exists
+    });
+    if point.release.is_none() && point.services.is_empty() {
+        let action = format!("restore point {} of `{}`", point.number, application.name);
+        return Err(CommandError::failed(
+            action,
+            "it has no release or data that still exists",
+        ));
+    }
+    Ok(point)
+}
+
 /// Asks the user to confirm the restore.
 pub(super) fn ask(application: &ApplicationView, point: &ReturnPoint) -> CommandResult {
     let (name, number) = (application.name.as_str(), point.number);
@@ -104,16 +141,6 @@ async fn restore_release(
     else {
         return Ok(());
     };
-    if !application
-        .versions
-        .iter()
-        .any(|kept| kept.number == release)
-    {
-        connection.warn(format!(
-            "release {release} is no longer kept, so only the data is restored"
-        ));
-        return Ok(());
-    }
     let target = format!("--to={release}");
     run_step(
         connection,
@@ -130,16 +157,6 @@ async fn restore_data(
     let name = application.name.as_str();
     let time = jiff::Timestamp::from_millisecond(point.at.0.cast_signed()).unwrap_or_default();
     for (service, backup) in &point.services {
-        if !application
-            .services
-            .iter()
-            .any(|known| known.name == *service)
-        {
-            connection.warn(format!(
-                "`{service}` was deleted after this point, so it is not restored"
-            ));
-            continue;
-        }
         let source = backup.map_or_else(
             || format!("--to={time}"),
             |number| format!("--backup={number}"),

@@ -6,7 +6,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use testing::{need, require};
 
-use super::{TOKEN, protect, run, shop_with_data};
+use super::{TOKEN, protect, run, shop_with_data, with_approval};
 use crate::support::{body, deploy, pm_line};
 
 /// A shop that does not start if its files are from a newer release.
@@ -42,6 +42,29 @@ async fn release_that_cannot_start_on_the_damaged_data_is_restored() -> Result<(
     assert!(restored.stderr.contains("did not start"), "{restored:?}");
     assert_eq!(body(&dev, "shop").await?, "old");
     assert_eq!(run(&dev, "ls uploads").await?, "a\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()> {
+    let dev = shop_with_data().await?;
+    protect(&dev, "shop").await?;
+    run(&dev, "rm uploads/a").await?;
+    let mut shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
+    shop.set("/application/keep", json!(["uploads"]))?;
+    with_approval(&dev, &format!("deploy {} --yes", shop.argument()?)).await?;
+    // After another release, the one with the database is no longer warm.
+    pm_line(&dev, "env set shop MODE=plain").await?;
+    with_approval(&dev, "service delete shop db --yes").await?;
+
+    let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
+
+    assert!(
+        restored.stderr.contains("`db` was deleted") && !restored.stdout.contains("`db`"),
+        "{restored:?}"
+    );
+    assert_eq!(run(&dev, "cat uploads/a").await?, "photo\n");
     dev.mark_passed();
     Ok(())
 }
