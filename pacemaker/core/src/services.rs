@@ -134,6 +134,13 @@ impl State {
             (ServiceGoal::Absent, application.services.clone())
         } else {
             let version = application.versions.get(&record.job.version_number)?;
+            // A rollback may need a service that is still being deleted. That cleanup would delete the new one too.
+            let is_being_deleted = |service: &ServiceSpec| {
+                application.going.iter().any(|old| old.name == service.name)
+            };
+            if version.spec.services.iter().any(is_being_deleted) {
+                return None;
+            }
             (ServiceGoal::Present, version.spec.services.clone())
         };
         Some(ServiceWork {

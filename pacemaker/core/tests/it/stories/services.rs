@@ -11,9 +11,9 @@ use common::node::Role;
 use common::secret::Hidden;
 use pacemaker_core::command::{
     AbortJob, AddService, AttachService, ChangeOffer, Command, DeleteApplication, DeleteService,
-    Outcome, PromoteVersion, RecordServices, RegisterNode, RejectionCode,
+    Outcome, PromoteVersion, RecordCleanup, RecordServices, RegisterNode, RejectionCode, Rollback,
 };
-use pacemaker_core::services::{ServiceGoal, ServiceWork, Source};
+use pacemaker_core::services::{CleanupKind, ServiceGoal, ServiceWork, Source};
 
 use crate::generators::node;
 use crate::world::{Behaviour, World};
@@ -216,6 +216,38 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     });
     world.apply(&delete).unwrap();
     assert!(world.state.applications().is_empty(), "nothing is left");
+}
+
+#[test]
+fn rollback_creates_a_service_only_after_its_predecessor_is_deleted() {
+    let mut world = World::new(77, 1);
+    let spec = with_database("small");
+    let (job, _) = deploy(&mut world, &spec);
+    record(&mut world, job, service_credentials(&spec.services));
+    world.finish(job);
+    let application = world.deploy_ok(&hello(1)).application;
+    world.run_for(10_000);
+    let service = spec.services[0].name.clone();
+    let delete = DeleteService {
+        application,
+        service: service.clone(),
+    };
+    world.apply(&Command::DeleteService(delete)).unwrap();
+
+    world
+        .apply(&Command::Rollback(Rollback { application }))
+        .unwrap();
+    world.run_for(1_000);
+
+    assert_eq!(world.state.service_work(Generation(0)), []);
+    let before = world.state.applied();
+    let cleanup = RecordCleanup {
+        application,
+        service: service.clone(),
+        task: CleanupKind::Remove,
+    };
+    world.apply(&Command::RecordCleanup(cleanup)).unwrap();
+    assert_eq!(world.state.service_work(before)[0].rotations[&service], 1);
 }
 
 #[test]
