@@ -126,6 +126,9 @@ impl fmt::Display for ReturnPoint {
             None => format!("the archive of `{name}`"),
         });
         let parts: Vec<String> = release.into_iter().chain(services).collect();
+        if parts.is_empty() {
+            return f.write_str("no release and no data");
+        }
         f.write_str(&parts.join(", "))
     }
 }

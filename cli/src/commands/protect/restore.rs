@@ -1,16 +1,22 @@
 //! `pm protect --restore`: brings back the release and the data of a point.
 
 use clap::Parser;
-use common::api::ApplicationView;
+use common::api::applications::ACT_ON_VERSION;
+use common::api::comparison::Difference;
 use common::api::protection::ReturnPoint;
+use common::api::{ApplicationView, VersionAction};
+use common::id::{ApplicationName, VersionNumber};
 use common::job::StepName;
 
 use crate::commands::{restart, rollback, service};
 use crate::connection::Connection;
+use crate::connection::queue::when_idle;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::output::ago;
 use crate::terminal::suggestion::typed_application;
+
+const ACTION: &str = "restore the point";
 
 /// The steps of a restore, which are verbs of their own.
 #[derive(Debug, Parser)]
@@ -44,7 +50,7 @@ pub(super) fn remainder(
         let exists = application.services.iter().any(|known| known.name == *service);
         if !exists {
             connection.warn(format!(
-                "`{service}` was deleted after this point, so its data is not restored, and a release that uses it gets an empty one"
+                "`{service}` was deleted after this point, so a release that uses it gets an empty one: `pm service show {} {service}` then lists the backup from before the deletion", typed_application(application)
             ));
         }
         exists
@@ -80,16 +86,12 @@ pub(super) async fn run(
     application: &ApplicationView,
     point: &ReturnPoint,
 ) -> CommandResult {
-    match restore_release(connection, application, point).await {
-        Ok(()) => restore_data(connection, application, point).await?,
-        Err(error) if is_failed_start(&error) && !point.services.is_empty() => {
-            connection.warn(format!(
-                "the earlier release did not start on the present data: {}",
-                error.reason
-            ));
-            restore_while_stopped(connection, application, point).await?;
-        }
-        Err(error) => return Err(error),
+    // A rollback that fails uses up its approval, so one that needs an approval must succeed at the first attempt.
+    let may_stop = application.stopped.is_none() && !point.services.is_empty();
+    if may_stop && has_warning(connection, application, point).await? {
+        restore_while_stopped(connection, application, point).await?;
+    } else {
+        restore_while_running(connection, application, point).await?;
     }
     connection.print(point, |point| {
         format!(
@@ -97,6 +99,50 @@ pub(super) async fn run(
             point.number, application.name
         )
     })
+}
+
+/// True if the rollback to a point has a warning.
+async fn has_warning(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult<bool> {
+    let Some(release) = earlier_release(application, point) else {
+        return Ok(false);
+    };
+    let path = (application.id, release, VersionAction::Promote);
+    let compare = async || connection.compare(&ACT_ON_VERSION, path, &(), ACTION).await;
+    let name = ApplicationName::parse(&application.name)
+        .map_err(|error| CommandError::failed(ACTION, error.to_string()))?;
+    let dry_run = when_idle(connection, &name, compare)
+        .await?
+        .unwrap_or_default();
+    Ok(dry_run.comparison.iter().any(Difference::needs_consent))
+}
+
+/// The release of a point, unless it is current.
+fn earlier_release(application: &ApplicationView, point: &ReturnPoint) -> Option<VersionNumber> {
+    point
+        .release
+        .filter(|release| application.current != Some(*release))
+}
+
+async fn restore_while_running(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) -> CommandResult {
+    match restore_release(connection, application, point).await {
+        Ok(()) => restore_data(connection, application, point).await,
+        Err(error) if is_failed_start(&error) && !point.services.is_empty() => {
+            connection.warn(format!(
+                "the earlier release did not start on the present data: {}",
+                error.reason
+            ));
+            restore_while_stopped(connection, application, point).await
+        }
+        Err(error) => Err(error),
+    }
 }
 
 fn is_failed_start(error: &CommandError) -> bool {
@@ -108,7 +154,7 @@ fn is_failed_start(error: &CommandError) -> bool {
     )
 }
 
-/// Restores a point whose release cannot start on the present data, as after a migration.
+/// Restores a point whose release may not start on the present data, as after a migration.
 async fn restore_while_stopped(
     connection: &Connection,
     application: &ApplicationView,
@@ -119,8 +165,22 @@ async fn restore_while_stopped(
         "stopping `{name}` for the restore; if that is interrupted, repeat this command, and then run `pm start {typed}`"
     ));
     run_step(connection, &["pm", "stop", name]).await?;
-    restore_release(connection, application, point).await?;
+    if let Err(error) = restore_release(connection, application, point).await {
+        // Nothing has changed, so the application can serve until the rollback is approved.
+        if let Err(failure) = start_again(connection, application).await {
+            connection.warn(format!(
+                "could not start `{name}` again: {}",
+                failure.reason
+            ));
+        }
+        return Err(error);
+    }
     restore_data(connection, application, point).await?;
+    start_again(connection, application).await
+}
+
+async fn start_again(connection: &Connection, application: &ApplicationView) -> CommandResult {
+    let (name, typed) = (application.name.as_str(), typed_application(application));
     if application.stopped.is_some() {
         connection.warn(format!(
             "`{name}` stays stopped, because its workers and crons were stopped before: `pm start {typed}` starts everything"
@@ -135,10 +195,7 @@ async fn restore_release(
     application: &ApplicationView,
     point: &ReturnPoint,
 ) -> CommandResult {
-    let Some(release) = point
-        .release
-        .filter(|release| application.current != Some(*release))
-    else {
+    let Some(release) = earlier_release(application, point) else {
         return Ok(());
     };
     let target = format!("--to={release}");
@@ -177,7 +234,7 @@ async fn restore_data(
 
 async fn run_step(connection: &Connection, words: &[&str]) -> CommandResult {
     let step = RestoreStep::try_parse_from(words)
-        .map_err(|error| CommandError::failed("restore the point", error.to_string()))?;
+        .map_err(|error| CommandError::failed(ACTION, error.to_string()))?;
     match step {
         RestoreStep::Stop(verb) => Box::pin(restart::stop(connection, &verb)).await,
         RestoreStep::Start(verb) => Box::pin(restart::start(connection, &verb)).await,

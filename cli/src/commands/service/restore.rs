@@ -249,7 +249,9 @@ pub(super) async fn replace(
         if error.code != ProblemCode::ApprovalRequired.as_str() {
             return error;
         }
-        error.next(format!("then name the data with `--backup {backup}`"))
+        error.next(format!(
+            "then name the data for `pm service restore` with `--backup {backup}`"
+        ))
     })?;
 
     let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));

@@ -6,7 +6,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use testing::{need, require};
 
-use super::{TOKEN, protect, run, shop_with_data, with_approval};
+use super::{PASSWORD, TOKEN, approve, attempt, protect, run, shop_with_data, with_approval};
 use crate::support::{body, deploy, pm_line};
 
 /// A shop that does not start if its files are from a newer release.
@@ -47,6 +47,30 @@ async fn release_that_cannot_start_on_the_damaged_data_is_restored() -> Result<(
 }
 
 #[tokio::test]
+async fn restore_with_a_warning_needs_one_approval_and_serves_until_then() -> Result<()> {
+    let (dev, mut shop) = shop_with_files().await?;
+    protect(&dev, "shop").await?;
+    shop.file("index.html", "new")?;
+    shop.file(
+        "start",
+        "touch uploads/migrated; exec busybox httpd -f -p $PORT",
+    )?;
+    let exports = json!([{ "name": "exports", "plugin": "paasmaker.service.filesystem" }]);
+    deploy(&dev, shop.set("/services", exports)?).await?;
+    let restore = "protect shop --restore 1 --yes";
+
+    attempt(&dev, restore).await?.failure()?;
+    assert_eq!(body(&dev, "shop").await?, "new");
+    approve(&dev.client()?, PASSWORD).await?;
+    pm_line(&dev, restore).await?;
+
+    assert_eq!(body(&dev, "shop").await?, "old");
+    assert_eq!(run(&dev, "ls uploads").await?, "a\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()> {
     let dev = shop_with_data().await?;
     protect(&dev, "shop").await?;
@@ -64,7 +88,21 @@ async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()>
         restored.stderr.contains("`db` was deleted") && !restored.stdout.contains("`db`"),
         "{restored:?}"
     );
-    assert_eq!(run(&dev, "cat uploads/a").await?, "photo\n");
+    let shown = pm_line(&dev, "service show shop db").await?.stdout;
+    let row = shown.lines().find(|line| line.contains("delet"));
+    let number = row
+        .and_then(|row| row.split_whitespace().next())
+        .context(shown.clone())?;
+    pm_line(
+        &dev,
+        &format!("service restore shop db --backup {number} --yes"),
+    )
+    .await
+    .context(shown.clone())?;
+    assert_eq!(
+        run(&dev, "cat uploads/a; sql 'TABLE orders'").await?,
+        "photo\n7\n"
+    );
     dev.mark_passed();
     Ok(())
 }
