@@ -7,13 +7,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use integration::{DevOptions, DevProcess, PmOutput, eventually, lasts};
+use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually, lasts};
 use serde_json::{Value, json};
 use testing::{need, require};
 use tokio::process::{Child, Command};
 
 use super::wait_for_body;
-use crate::support::{body, pm_line};
+use crate::protection;
+use crate::support::{body, deploy, pm_line};
 
 const PASSWORD: &str = "password-of-ada";
 /// The file in which Gitea logs each request.
@@ -84,7 +85,11 @@ impl Gitea {
 
     /// Commits a page with this text, and returns the commit.
     async fn push(&self, text: &str) -> Result<String> {
-        let path = format!("{REPOSITORY}/contents/index.html");
+        self.push_file("index.html", text).await
+    }
+
+    async fn push_file(&self, name: &str, text: &str) -> Result<String> {
+        let path = format!("{REPOSITORY}/contents/{name}");
         let old = self
             .send("GET", &path, &Value::Null)
             .await
@@ -269,6 +274,29 @@ async fn corrected_folder_is_deployed_and_later_polls_leave_the_api_alone() -> R
     })
     .await?;
     assert!(checks > 0 && requests("/status?")? == checks);
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn commit_with_a_warning_is_deployed_after_its_approval() -> Result<()> {
+    require(&[need::BUSYBOX]);
+    let (dev, gitea) = start().await?;
+    let mut shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
+    let manifest = fs::read_to_string(format!("{}/manifest.yml", shop.argument()?))?;
+    let exports = json!([{ "name": "exports", "plugin": "paasmaker.service.filesystem" }]);
+    deploy(&dev, shop.set("/services", exports)?).await?;
+    protection::protect(&dev, "shop").await?;
+    gitea.push("without exports").await?;
+    gitea.connect(&dev, "first", "--wait-for-checks").await?;
+
+    let commit = gitea.push_file("manifest.yml", &manifest).await?;
+    gitea.set_status(&commit, "tests", "success").await?;
+    wait_for_reason(&dev, "needs an approval, and then `pm repository fetch`").await?;
+    protection::approve(&dev.client()?, protection::PASSWORD).await?;
+    pm_line(&dev, "repository fetch shop").await?;
+
+    assert_eq!(body(&dev, "shop").await?, "without exports");
     dev.mark_passed();
     Ok(())
 }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use common::api::ProblemCode;
 use common::forge::Forge;
 use common::forge::checks::Verdict;
 use common::id::{ApplicationId, Generation};
@@ -267,8 +268,13 @@ impl Repository {
             },
         );
         held.or_else(|| {
-            let reason = self.last_error()?.why.lines().next()?;
-            Some(format!("the last deployment failed: {reason}"))
+            let error = self.last_error()?;
+            let reason = error.why.lines().next()?;
+            Some(if error.code == ProblemCode::ApprovalRequired.as_str() {
+                format!("the last deployment needs an approval, and then `pm repository fetch`: {reason}")
+            } else {
+                format!("the last deployment failed: {reason}")
+            })
         })
     }
 }
