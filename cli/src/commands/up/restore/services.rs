@@ -84,7 +84,10 @@ impl LostService<'_> {
             )
         });
         let adopted = match newest {
-            Some(backup) => self.report(self.adopt(backup, &action).await)?,
+            Some(backup) => match self.adopt(backup, &action).await {
+                Err(error) if !is_unusable(&error) => return self.report(Err(error)),
+                outcome => self.report(outcome)?,
+            },
             None => None,
         };
         let numbers = adopted
@@ -102,10 +105,7 @@ impl LostService<'_> {
                 service: name,
             };
             let outcome = order_restore(connection, target, &request, &action).await;
-            // Only a source that the cluster has tried in vain justifies older data. After other errors, users try again.
-            let is_unusable = outcome
-                .as_ref()
-                .is_err_and(|error| error.code == code::FAILED);
+            let is_unusable = outcome.as_ref().is_err_and(is_unusable);
             let restored = self.report(outcome)?;
             if !is_unusable {
                 return Ok(restored);
@@ -148,4 +148,9 @@ impl LostService<'_> {
             outcome => outcome.map(Some),
         }
     }
+}
+
+/// True if the cluster has tried a source in vain. Only that justifies older data; after other errors, users try again.
+fn is_unusable(error: &CommandError) -> bool {
+    error.code == code::FAILED
 }
