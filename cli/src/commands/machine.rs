@@ -15,7 +15,7 @@ use std::io::{self, BufRead as _};
 
 use common::digest::Digest;
 use common::secret::Secret;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use heart::machine::software;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ pub(crate) enum Step {
     /// Starts the agent, unless it is running.
     Start,
     /// Returns a new token for an administrator.
-    CreateToken { name: String },
+    CreateToken { name: String, ttl: Option<Span> },
     /// Returns the addresses among these to which a firewall drops or rejects connections.
     Probe { addresses: Vec<(String, u16)> },
     /// Replaces the installed program with this one, and restarts the agent.
@@ -122,7 +122,9 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
         }
         Step::Join { token } => json!(membership::join(&token).await?),
         Step::Start => json!(service::start(&facts::data_directory()?).await?),
-        Step::CreateToken { name } => json!(membership::create_token(name, global).await?),
+        Step::CreateToken { name, ttl } => {
+            json!(membership::create_token(name, ttl, global).await?)
+        }
         Step::Probe { addresses } => json!(firewall::find_blocked(addresses).await),
         Step::ListNodes => match Connection::for_node(&facts::data_directory()?, global) {
             Ok(connection) => json!(connection.client.nodes().await.ok()),

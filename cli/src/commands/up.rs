@@ -7,6 +7,7 @@
 //! `server` reaches a machine, on which `pm machine` carries out the steps.
 
 mod addresses;
+mod login;
 mod names;
 mod ports;
 mod report;
@@ -20,7 +21,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent::{Endpoint, VERSION, random_text};
+use agent::VERSION;
 use clap::{Args, ValueHint};
 use common::api::MemberPart;
 use common::id::HostPattern;
@@ -29,12 +30,12 @@ use common::secret::Secret;
 use common::time::Span;
 use tokio::time::Instant;
 
+use self::login::{FirstPacemaker, revoke_restore_tokens};
 use self::restore::Restore;
 use self::server::{Server, Uploader, with_attempts};
 use super::cluster::check::CheckArguments;
-use super::cluster::init;
 use super::machine::Step;
-use crate::connection::access::{self, Access, GlobalArguments};
+use crate::connection::access::{self, GlobalArguments};
 use crate::connection::credentials::Logins;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
@@ -138,40 +139,43 @@ async fn set_up(
     if !arguments.minimal {
         software::install(servers, existing.as_ref(), restore, progress).await?;
     }
-    let connection = if let Some(connection) = existing {
-        connection
+    let (login, restoring) = if let Some(login) = existing {
+        (login, None)
     } else {
         start_first(servers, arguments, restore, progress)?;
-        log_in(servers, global).await?
+        let first = FirstPacemaker::find(servers, global).await?;
+        (
+            first.log_in().await?,
+            restore.map(|_| first.connect_for_restore()).transpose()?,
+        )
     };
+    let connection = restoring.as_ref().unwrap_or(&login);
 
     let lost = restore.map(Restore::nodes).unwrap_or_default();
     for server in &mut *servers {
         if server.facts.node.is_none() {
-            join(&connection, server, &lost).await?;
+            join(connection, server, &lost).await?;
         }
         start(server, progress)?;
         remember(&connection.url, server)?;
     }
-    ports::check_between(&connection, servers, &lost).await?;
-    wait_for_pacemakers(&connection, servers).await?;
-    addresses::record(&connection, servers, arguments).await?;
-    access::refresh(&connection.client, &connection.url).await;
+    ports::check_between(connection, servers, &lost).await?;
+    wait_for_pacemakers(connection, servers).await?;
+    addresses::record(connection, servers, arguments).await?;
+    access::refresh(&login.client, &login.url).await;
 
-    let hostname = names::configure(&connection, &servers[0], arguments).await?;
+    let hostname = names::configure(connection, &servers[0], arguments).await?;
     let is_complete = match restore {
-        Some(restore) => restore.recover_data(&connection, servers).await?,
+        Some(restore) => {
+            let is_complete = restore.recover_data(connection, servers).await?;
+            revoke_restore_tokens(&login).await?;
+            is_complete
+        }
         None => true,
     };
     advise_on_versions(servers, progress);
     ports::advise(servers, &hostname, progress).await;
-    Box::pin(report::print(
-        &connection,
-        &servers[0],
-        &hostname,
-        arguments,
-    ))
-    .await?;
+    Box::pin(report::print(&login, &servers[0], &hostname, arguments)).await?;
     is_complete
         .then_some(())
         .ok_or_else(CommandError::problems_found)
@@ -247,57 +251,6 @@ fn start(server: &mut Server<'_>, progress: &Progress) -> CommandResult {
         server.inspect()?;
     }
     Ok(())
-}
-
-/// Logs in at the first pacemaker, with a new token unless the present login works.
-async fn log_in(servers: &[Server<'_>], global: &GlobalArguments) -> CommandResult<Connection> {
-    let mut nodes = servers
-        .iter()
-        .filter_map(|server| Some((server, server.facts.node.as_ref()?)));
-    let (server, node) = nodes.find(|(_, node)| node.is_pacemaker()).ok_or_else(|| {
-        CommandError::usage(ACTION, "none of these machines is a pacemaker")
-            .next("name one too, or use --add")
-    })?;
-    ports::check_api(server, node).await?;
-    let api = Endpoint {
-        host: server.host().to_owned(),
-        port: node.api_port,
-    };
-    let url = format!("https://{api}");
-    let connect = |token: &str| {
-        let authority = Some(node.authority.clone());
-        let access = Access {
-            authority,
-            ..Access::plain(&url, token)
-        };
-        Connection::to(access, global.workspace.clone(), Output::new(global.format))
-    };
-    let mut logins = Logins::load()?;
-    if let Some(login) = logins
-        .get(&url)
-        .filter(|login| login.authority.as_ref() == Some(&node.authority))
-    {
-        let connection = connect(&login.token)?;
-        // Only administrators may do this, and only a refusal is a reason for another token.
-        let allowed = connection
-            .client
-            .get(&common::api::users::LIST, (), &common::api::NoQuery {})
-            .await;
-        if !allowed.is_err_and(|error| {
-            error
-                .problem()
-                .is_some_and(|one| [401, 403].contains(&one.status))
-        }) {
-            logins.choose(&url, None);
-            logins.save()?;
-            return Ok(connection);
-        }
-    }
-    let machine = nix::unistd::gethostname().unwrap_or_default();
-    let name = format!("pm-up-{}-{:.6}", machine.display(), random_text()?);
-    let token: Secret = server.run_step(&Step::CreateToken { name })?;
-    init::log_in(&url, token.reveal(), &node.authority)?;
-    connect(token.reveal())
 }
 
 /// Makes a machine a node. The `lost` nodes of a restored cluster do not count.

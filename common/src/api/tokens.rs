@@ -34,6 +34,9 @@ pub const REVOKE: Endpoint<TokenId, NoQuery, (), ()> =
         .anywhere()
         .answers(204);
 
+/// Begins the name of the temporary token with which root restores a cluster.
+pub const RESTORE_PREFIX: &str = "pm-restore-";
+
 /// A request to create a token.
 ///
 /// The client generates and keeps the secret, so the cluster never sees it. Requests send it as `Authorization: Bearer

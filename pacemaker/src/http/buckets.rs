@@ -9,6 +9,7 @@ use common::api::buckets::{
     ADOPT, AdoptRequest, BUCKET, BucketRequest, BucketView, SET_BUCKET, UNKNOWN, UnknownBackups,
 };
 use common::api::services::OrderAccepted;
+use common::digest::Digest;
 use common::protocol::Feature;
 use http::StatusCode;
 use pacemaker_core::State;
@@ -79,6 +80,32 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
     });
     api.propose(call.key.once(command)).await?;
     Ok(())
+}
+
+/// True if a request names the bucket and the key that the cluster already uses.
+pub(super) fn is_current(api: &Api, request: BucketRequest) -> bool {
+    let sealer = &api.context.sealer;
+    let access = |bucket: Bucket| {
+        let secret = Digest::of(sealer.open(SECRET, &bucket.secret.0).ok()?.as_bytes());
+        Some((
+            bucket.url,
+            bucket.endpoint,
+            bucket.region,
+            bucket.access_key,
+            secret,
+        ))
+    };
+    let current = api.read(|state| {
+        state
+            .buckets()
+            .known
+            .get(&state.buckets().current?)
+            .cloned()
+    });
+    let wanted = request
+        .bucket
+        .and_then(|bucket| access(parse(bucket, sealer).ok()?));
+    wanted.is_some() && wanted == current.and_then(access)
 }
 
 fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket, &'static str> {

@@ -12,7 +12,7 @@ use common::api::tokens::{CREATE, CreateToken};
 use common::digest::Digest;
 use common::rights::UserRole;
 use common::secret::Secret;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use futures_util::future::join_all;
 use node::tls::fetch_authority;
 use tokio::time::{Instant, timeout};
@@ -136,7 +136,11 @@ fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
 }
 
 /// Creates an administrator's token with the node's certificate.
-pub(super) async fn create_token(name: String, global: &GlobalArguments) -> CommandResult<Secret> {
+pub(super) async fn create_token(
+    name: String,
+    ttl: Option<Span>,
+    global: &GlobalArguments,
+) -> CommandResult<Secret> {
     let connection = Connection::for_node(&facts::data_directory()?, global)?;
     let token = format!("{PREFIX}{}", random_text()?);
     let request = CreateToken {
@@ -145,7 +149,7 @@ pub(super) async fn create_token(name: String, global: &GlobalArguments) -> Comm
         role: UserRole::Admin,
         workspace: None,
         application: None,
-        ttl: None,
+        ttl,
     };
     let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {

@@ -1,4 +1,4 @@
-# The steps of disasters/one_server.rs, on the administrator's computer. They need $endpoint, $key and $secret.
+# The steps of disasters/one_server.rs, on the administrator's computer. They need $api, $endpoint, $key and $secret.
 
 # Runs a command that must report problems, and keeps its output in `out`.
 has_problems() {
@@ -71,9 +71,43 @@ one_file_can_be_had() {
     echo 'a "long" passphrase' | pm cluster backup --check whole.tar
 }
 
+send_form() {
+    curl -fsSk --noproxy '*' -H 'Sec-Fetch-Site: same-origin' -d "$2&password=four+green+words" "https://$api/$1"
+}
+
+needs_approval() {
+    if "$@" 2>out; then false; fi
+    cat out
+    number=$(grep -Po 'https://\S*/approvals/\K\d+' out)
+}
+
+another_bucket_needs_two_approvals() {
+    pm domain cert authority cluster
+    until pm domain cert list | grep 'paasmaker\.'; do sleep 0.2; done
+    invitation=$(pm user invite laura | grep -Po '/invitation#\K\S+')
+    send_form invitation "invitation=$invitation&again=four+green+words"
+    pm protect files --approver laura
+    printf '%s\n' "$secret" 'a "long" passphrase' >answers
+    change="pm cluster bucket s3://backups/other --access-key $key --endpoint $endpoint --passphrase-stdin"
+    for _ in bucket schedule; do
+        needs_approval $change <answers
+        send_form "approvals/$number" 'name=laura&code='
+    done
+    $change <answers | grep '^[A-Z_]*=' >lines
+    printf '%s\n' 'another key' 'another passphrase' | needs_approval $change
+}
+
 lines_restore_the_cluster() {
     sed -i 's/$/\r/' lines
     pm up --minimal two --restore lines --yes
     pm cluster backup --check lines
     pm cluster status | grep 'All is well'
+}
+
+protection_continues() {
+    if pm token list | grep pm-restore; then false; fi
+    needs_approval pm delete files --yes
+    token=$(pm token create pm-restore-imitation --role admin --ttl 1h)
+    PM_TOKEN=$token needs_approval pm delete files --yes
+    pm protect files | grep 'pm-restore-imitation wants'
 }

@@ -1,5 +1,6 @@
 //! Tokens of users and programs. The state only has the hash of each secret.
 
+use common::api::tokens::RESTORE_PREFIX;
 use common::digest::Digest;
 use common::id::TokenId;
 use common::protocol::Feature;
@@ -237,6 +238,18 @@ impl State {
     #[must_use]
     pub fn access_token(&self, hash: &str) -> Option<&AccessToken> {
         self.tokens.get(hash)
+    }
+
+    /// True for the token of `pm up --restore`. Only root on a pacemaker's machine can create one, because no user or
+    /// token can have the name of a node.
+    #[must_use]
+    pub fn is_restore_token(&self, id: TokenId) -> bool {
+        self.tokens.values().any(|token| {
+            token.id == id
+                && token.name.starts_with(RESTORE_PREFIX)
+                && token.expires.is_some()
+                && token.by.as_ref().is_some_and(|by| by.starts_with("node "))
+        })
     }
 
     /// All tokens, and whether the cluster's first token is still valid.

@@ -23,13 +23,13 @@ use pacemaker_core::records::users::Scope;
 use tokio::time::{Instant, timeout_at};
 
 use super::authored;
-use super::policy::Policy;
+use super::policy::{Policy, Subject};
 use super::request::GuardedRequest;
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{BodyShape, EndpointDeclaration};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::{Api, comparison};
+use crate::http::{Api, buckets, comparison};
 
 /// How long a request that can be repeated waits for backups. After a few seconds, clients try another pacemaker.
 const BACKUP_WAIT: Duration = Duration::from_secs(2);
@@ -77,7 +77,15 @@ pub(crate) async fn middleware(
     }
     // A protection may have begun a moment ago, through another pacemaker.
     guard.api.catch_up().await;
-    if !guard.api.read(State::has_protection) {
+    let is_root = |state: &State| {
+        caller
+            .token()
+            .is_some_and(|token| state.is_restore_token(token))
+    };
+    if guard
+        .api
+        .read(|state| !state.has_protection() || is_root(state))
+    {
         return Ok(next.run(request).await);
     }
     let has_json = matches!(guard.endpoint.body, BodyShape::Json(_));
@@ -107,6 +115,11 @@ impl Guard {
                 let reach = |id| api.read(|state| state.protected_within_reach(id));
                 needs.points = request.application().map(reach).unwrap_or_default();
             }
+            // `pm cluster bucket` repeats this request when its next one has been approved.
+            Policy::Waits(Subject::Bucket)
+                if request
+                    .body()
+                    .is_some_and(|body| buckets::is_current(api, body)) => {}
             Policy::Waits(subject) => {
                 let now = api.replica.now();
                 needs.approval = api.read(|state| request.concerns(subject, state, now));
@@ -292,9 +305,13 @@ impl Guard {
     ) -> ApprovalView {
         comparison.sort_by_key(|effect| !effect.needs_consent());
         comparison.truncate(EFFECTS_MAX);
+        let console = self
+            .api
+            .read(|state| state.console_url(self.api.routers))
+            .unwrap_or_default();
         ApprovalView {
             number: 0,
-            url: self.api.public_url("/approvals/"),
+            url: format!("{}/approvals/", console.trim_end_matches('/')),
             by: caller
                 .author()
                 .map(|author| author.name)

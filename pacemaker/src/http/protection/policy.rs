@@ -33,6 +33,8 @@ pub(crate) enum Subject {
     Node,
     /// The account of an approver.
     Approver,
+    /// Another bucket for backups, or another key.
+    Bucket,
     /// The cluster, whose every request of this kind could end a protection.
     Cluster,
 }
@@ -118,8 +120,9 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
     (Policy::Waits(Subject::Workspace), endpoints! { workspaces [DELETE] }),
     (Policy::Waits(Subject::Node), endpoints! { nodes [DELETE] }),
     (Policy::Waits(Subject::Approver), endpoints! { users [INVITE REMOVE SET_ROLE] }),
+    (Policy::Waits(Subject::Bucket), endpoints! { buckets [SET_BUCKET] }),
     (Policy::Waits(Subject::Cluster), endpoints! {
-        buckets [SET_BUCKET ADOPT]
+        buckets [ADOPT]
         cluster [REMOVE_MEMBER SET_HOSTNAME FORGET_HOSTNAME CREATE_JOIN_TOKEN]
         cluster_backups [DOWNLOAD CREATE END_SCHEDULE]
         isolation [CHANGE]

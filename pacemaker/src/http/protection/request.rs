@@ -91,7 +91,7 @@ impl GuardedRequest {
     }
 
     /// The body, read as the handler reads it. If that fails here, it fails there too.
-    fn body<T: DeserializeOwned>(&self) -> Option<T> {
+    pub(super) fn body<T: DeserializeOwned>(&self) -> Option<T> {
         serde_json::from_slice(&self.content).ok()
     }
 
@@ -160,7 +160,7 @@ impl GuardedRequest {
                 (is_proposed || state.is_approver(&user))
                     .then(|| of_cluster("this user is an approver, or is about to become one"))
             }
-            Subject::Cluster => Some(of_cluster(
+            Subject::Bucket | Subject::Cluster => Some(of_cluster(
                 "it could be used to get around the protection of applications",
             )),
         }
