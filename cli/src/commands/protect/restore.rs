@@ -46,15 +46,15 @@ pub(super) fn remainder(
             "release {release} is no longer kept, so only the data is restored"
         ));
     }
-    point.services.retain(|service, _| {
-        let exists = application.services.iter().any(|known| known.name == *service);
-        if !exists {
-            connection.warn(format!(
-                "`{service}` was deleted after this point, so a release that uses it gets an empty one: `pm service show {} {service}` then lists the backup from before the deletion", typed_application(application)
-            ));
-        }
-        exists
-    });
+    let is_deleted =
+        |name: &_, _: &mut _| application.services.iter().all(|known| known.name != *name);
+    for (service, _) in point.services.extract_if(.., is_deleted) {
+        let typed = typed_application(application);
+        connection.warn(format!(
+            "`{service}` was deleted after this point, so a release that uses it gets an empty one: \
+             `pm service show {typed} {service}` then lists the backup from before the deletion"
+        ));
+    }
     if point.release.is_none() && point.services.is_empty() {
         let action = format!("restore point {} of `{}`", point.number, application.name);
         return Err(CommandError::failed(
