@@ -91,6 +91,7 @@ impl MainLoop {
         self.apply_assignment();
         self.housekeeping.plan(self.clock.now());
         let pause = self.pause.clone();
+        let mut is_crowded = self.executor.watch_disk();
         let mut waking = Vec::new();
         while !pause.is_cancelled() {
             self.tick();
@@ -106,6 +107,7 @@ impl MainLoop {
                     self.apply_assignment();
                 }
                 () = contact.reconnected.notified() => {}
+                Ok(()) = is_crowded.changed() => self.housekeeping.plan(self.clock.now()),
                 Some(event) = self.events.recv() => self.handle_events(event),
                 Some(request) = self.wake_requests.recv() => {
                     self.local.record_request(request.0, self.clock.now());

@@ -85,6 +85,11 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
             .success()?;
     }
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
+    // After this cleanup, only the crowded disk can cause another one.
+    eventually("the heart has removed the blog", || async {
+        (unpacked() == 4).then_some(())
+    })
+    .await?;
     let ballast = usize::try_from(before.fill.free - 45 * MEGABYTE)?;
     std::fs::write(disk.ballast(), vec![0; ballast])?;
 

@@ -5,18 +5,40 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::assignment::{Assignment, REPLACED_FILES};
 use common::digest::Digest;
 use common::id::{ApplicationId, InstanceId};
 use host::remove_if_present;
+use tokio::sync::watch;
 
 use super::Executor;
 use crate::instances::keep::retained;
 use crate::instances::local::Event;
+use crate::machine::disk_usage::disk_fill;
 use crate::packages::fetch::Packages;
 
+/// The time between two checks whether the disk is crowded.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 impl Executor {
+    /// Reports whether the disk is crowded. Applications can fill it while the assignment stays the same.
+    pub(crate) fn watch_disk(&self) -> watch::Receiver<bool> {
+        let (sender, receiver) = watch::channel(false);
+        let (directories, shutdown) = (self.directories.clone(), self.shutdown.clone());
+        self.spawn(async move {
+            let mut ticker = host::aligned_ticker(DISK_CHECK_INTERVAL);
+            while shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
+                let packages = directories.packages();
+                let fill = tokio::task::spawn_blocking(move || disk_fill(&packages)).await;
+                let is_crowded = fill.is_ok_and(|fill| fill.excess() > 0);
+                sender.send_if_modified(|known| std::mem::replace(known, is_crowded) != is_crowded);
+            }
+        });
+        receiver
+    }
+
     /// Removes the logs and files of deleted applications and services, trees without instances, and packages that
     /// are not in `needed`. Then makes sure that the directories of `instances` are on disk.
     pub(crate) fn begin_housekeeping(
