@@ -370,6 +370,7 @@ async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> R
         .duration()
         .clamp(FIRST_PROBE_DELAY, LAST_PROBE_DELAY);
     let mut backoff = Backoff::new(FIRST_PROBE_DELAY, max_delay);
+    let mut previous = None;
     loop {
         let remaining = limit.deadline.saturating_duration_since(Instant::now());
         let timeout = remaining.min(check.spec.timeout.duration());
@@ -378,9 +379,13 @@ async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> R
         };
         let wait = backoff.next_wait();
         if Instant::now() + wait >= limit.deadline {
+            // A probe that the deadline interrupted says nothing about the application.
+            let was_interrupted = Instant::now() >= limit.deadline;
+            let problem = previous.filter(|_| was_interrupted).unwrap_or(problem);
             let text = format!("{problem}, after {}", limit.timeout);
             return Err(failure(FailureCode::Unhealthy, text));
         }
+        previous = Some(problem);
         sleep(wait).await;
     }
 }
@@ -424,6 +429,8 @@ async fn sleep(duration: Duration) {
 mod tests {
     use std::net::{Ipv4Addr, TcpListener};
 
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     #[tokio::test]
@@ -454,6 +461,36 @@ mod tests {
 
         let result = tokio::time::timeout(interval * 4 * MISSED_CHECKS_MAX, watcher).await;
         assert!(result.is_err());
+    }
+
+    #[tokio::test]
+    async fn probe_that_the_deadline_interrupts_does_not_hide_the_last_answer() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let at = listener.local_addr().unwrap();
+        let mut assigned = crate::samples::instance(1);
+        assigned.health = Some(HealthSpec {
+            path: "/up".to_owned(),
+            interval: Span(50),
+            timeout: Span::seconds(60),
+            unhealthy_after: 3,
+            restart_after: 0,
+        });
+        let check = HealthCheck::of(&assigned).unwrap();
+        let answer_once = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            let response = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n";
+            stream.write_all(response).await.unwrap();
+            stream
+        };
+
+        let waiting = wait_for_health(&check, at, Limit::of(Span::seconds(5)));
+        let (result, _stream) = tokio::join!(waiting, answer_once);
+
+        assert_eq!(
+            result.unwrap_err().message,
+            "the health path /up answered with status 400, after 5s"
+        );
     }
 
     #[test]

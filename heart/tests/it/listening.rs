@@ -165,7 +165,7 @@ async fn health_check_request_looks_like_a_proxied_request() {
     server.health = Some(HealthSpec {
         path: "/up".to_owned(),
         interval: Span(50),
-        timeout: Span::seconds(2),
+        timeout: Span::seconds(10),
         unhealthy_after: 3,
         restart_after: 0,
     });
@@ -173,7 +173,8 @@ async fn health_check_request_looks_like_a_proxied_request() {
     let mut nameless = server.clone();
     nameless.id = common::id::InstanceId(2);
     nameless.hostname = None;
-    nameless.start_timeout = Span::seconds(2);
+    // Python must start within this time, also on a busy machine.
+    nameless.start_timeout = Span::seconds(10);
     node.pacemaker.assign_instances(vec![server, nameless]);
 
     node.wait_for_state(1, InstanceState::Running).await;
