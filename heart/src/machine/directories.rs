@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <data>/journal.redb, assignment.json, assignment.new.json, secrets.key, lease, lock, reserve, log-drains.json
-//! <data>/packages/<digest>/{tree,about.json}   <data>/packages/partial/…
+//! <data>/packages/<digest>/{tree,about.json,application}   <data>/packages/partial/…
 //! <data>/trees/<version>-<digest>-<user>
 //! <data>/instances/<id>/{tree,layer,run,startup,keep,keep.json,log,tmp,bin}, or `code` in place of `tree` and `layer`
 //! <data>/retained/<id>/{layer,keep.json,retained.json}, or `code` in place of `layer`

@@ -20,7 +20,6 @@ use std::time::SystemTime;
 use common::application::image::ImageSpec;
 use common::assignment::{PackageReference, Subject};
 use common::digest::Digest;
-use common::id::ApplicationId;
 use common::instance::{Failure, FailureCode};
 use common::size::ByteSize;
 use host::{is_full, remove_if_present};
@@ -69,8 +68,6 @@ pub(crate) struct Packages {
     leases: Mutex<HashMap<Digest, usize>>,
     /// The packages that the last assignment needs. Others are removed when disk space is short.
     needed: Mutex<BTreeSet<Digest>>,
-    /// The application of each package that an assignment has named since the start.
-    owners: Mutex<HashMap<Digest, ApplicationId>>,
     /// Held while copying with little disk space left: two copies would both rely on the same free space.
     low_space_lock: Mutex<()>,
     /// True once the disk has failed to write something.
@@ -99,6 +96,8 @@ impl Lease {
         subject: &Subject,
         owner: Option<u32>,
     ) -> Result<(), Failure> {
+        self.packages
+            .record_owner(&self.digest, subject.application_id);
         let deployed = package::time_of_deployment(subject);
         let Some(image) = image else {
             return self.copy_to(target, deployed, owner);
@@ -208,7 +207,6 @@ impl Packages {
             permits: Semaphore::new(FETCHES_MAX),
             fetching: Mutex::default(),
             leases: Mutex::default(),
-            owners: Mutex::default(),
             needed: Mutex::default(),
             low_space_lock: Mutex::default(),
             unflushed: AtomicBool::new(false),

@@ -1,8 +1,9 @@
-//! Packages on a disk that has too little room for them.
+//! Packages that do not fit on the disk, and packages that must leave it.
 
 use std::fs;
 
 use common::assignment::AssignedInstance;
+use common::id::ApplicationId;
 use common::instance::{FailureCode, InstanceState};
 use testing::{SmallDisk, need, require};
 
@@ -125,4 +126,33 @@ async fn small_unused_packages_are_evicted_for_a_large_one() {
     node.pacemaker.assign_instances(vec![large]);
 
     node.wait_for_state(9, InstanceState::Running).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn packages_of_a_deleted_application_are_removed_after_a_restart() {
+    let mut node = Node::started().await;
+    let mut trees = Vec::new();
+    for id in [1, 2] {
+        let mut server = with_file(&node, id, &id.to_string());
+        server.subject.application_id = ApplicationId(id);
+        trees.push(
+            node.data()
+                .join(format!("packages/{}", server.package.digest)),
+        );
+        node.pacemaker.assign_instances(vec![server]);
+        node.wait_for_state(id, InstanceState::Running).await;
+        node.pacemaker.assign_instances(Vec::new());
+        node.wait_removed(id).await;
+    }
+    node.stop().await;
+    node.start().await;
+    assert!(trees[0].exists());
+
+    node.pacemaker.assign(|assignment| {
+        assignment.deleted_applications = vec![ApplicationId(1)];
+    });
+
+    let is_removed = || (!trees[0].exists()).then_some(());
+    eventually("the package is removed", is_removed, String::new).await;
+    assert!(trees[1].exists(), "the other one is kept for a rollback");
 }

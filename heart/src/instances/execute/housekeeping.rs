@@ -50,7 +50,6 @@ impl Executor {
         let executor = self.clone();
         let deleted = assignment.deleted_applications.clone();
         let directories = deleted_directories(assignment);
-        let orphans = self.packages.record_owners(assignment);
         self.spawn(async move {
             let packages = Arc::clone(&executor.packages);
             let shared = executor.clone();
@@ -85,7 +84,7 @@ impl Executor {
                 if let Err(error) = crate::machine::disk_reserve::fill(shared.directories.root()) {
                     tracing::debug!(%error, "could not set disk space aside for one-off commands");
                 }
-                maintain_packages(&packages, &needed, &orphans, is_due)
+                maintain_packages(&packages, &needed, &deleted, is_due)
             });
             let outcome = result
                 .await
@@ -128,10 +127,10 @@ fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> 
 fn maintain_packages(
     packages: &Packages,
     needed: &BTreeSet<Digest>,
-    orphans: &[Digest],
+    deleted: &[ApplicationId],
     is_due: bool,
 ) -> io::Result<bool> {
-    if let Err(error) = packages.evict(needed, orphans) {
+    if let Err(error) = packages.evict(needed, deleted) {
         tracing::warn!(%error, "could not remove unused packages");
     }
     if is_due { packages.sync() } else { Ok(true) }

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 use std::{fs, io};
 
-use common::assignment::Assignment;
 use common::digest::Digest;
+use common::id::ApplicationId;
 use host::remove_if_present;
 use package::Summary;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,9 @@ const UNUSED_MAX_BYTES: u64 = 2 << 30;
 
 /// The name of the file next to a tree.
 pub(super) const METADATA_FILE: &str = "about.json";
+
+/// The file next to a tree that names its application. Assignments name only the packages that are in use.
+const OWNER_FILE: &str = "application";
 
 /// The size and state of an unpacked package.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,32 +72,29 @@ struct UnusedPackage {
 }
 
 impl Packages {
-    /// Records the application of each package in an assignment. Returns the packages of deleted applications.
-    pub(crate) fn record_owners(&self, assignment: &Assignment) -> Vec<Digest> {
-        let mut owners = self.owners.lock();
-        let instances = assignment
-            .instances
-            .iter()
-            .map(|one| (&one.package, &one.subject));
-        let builds = assignment
-            .builds
-            .iter()
-            .map(|one| (&one.source, &one.subject));
-        let used = instances.chain(builds);
-        owners.extend(
-            used.map(|(package, subject)| (package.digest.clone(), subject.application_id)),
-        );
-        let deleted = owners
-            .iter()
-            .filter(|(_, owner)| assignment.deleted_applications.contains(owner));
-        deleted.map(|(digest, _)| digest.clone()).collect()
+    /// Records the application that a package is laid out for. Blocks.
+    pub(super) fn record_owner(&self, digest: &Digest, application: ApplicationId) {
+        let file = self.directories.package(digest).join(OWNER_FILE);
+        if let Err(error) = fs::write(file, application.0.to_string()) {
+            tracing::warn!(%digest, %error, "could not record the application of a package");
+        }
     }
 
-    /// Removes packages that are not in `needed`, except the most recently used ones. These are removed too if they are
-    /// among the `orphans` of deleted applications, or if the disk is crowded.
+    /// The application that a package was last laid out for. Toolchains have none.
+    fn owner(&self, digest: &Digest) -> Option<ApplicationId> {
+        let text = fs::read_to_string(self.directories.package(digest).join(OWNER_FILE));
+        text.ok()?.parse().ok().map(ApplicationId)
+    }
+
+    /// Removes packages that are not in `needed`, except the most recently used ones. These are removed too if their
+    /// application is `deleted`, or if the disk is crowded.
     ///
     /// Blocks.
-    pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, orphans: &[Digest]) -> io::Result<()> {
+    pub(crate) fn evict(
+        &self,
+        needed: &BTreeSet<Digest>,
+        deleted: &[ApplicationId],
+    ) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock());
         let mut unused = self.unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.used));
@@ -104,10 +104,9 @@ impl Packages {
         for (index, package) in unused.iter().enumerate() {
             bytes += package.bytes;
             let is_surplus = index >= UNUSED_MAX || bytes > UNUSED_MAX_BYTES;
-            if is_surplus || is_space_low || orphans.contains(&package.digest) {
+            let owner = self.owner(&package.digest);
+            if is_surplus || is_space_low || owner.is_some_and(|id| deleted.contains(&id)) {
                 self.remove(&package.digest)?;
-                let mut owners = self.owners.lock();
-                owners.remove(&package.digest);
             }
         }
         Ok(())
