@@ -113,6 +113,9 @@ pub struct ReturnPoint {
     pub release: Option<VersionNumber>,
     /// The backup of each service, or `null` if its archive has the time `at`.
     pub services: BTreeMap<ServiceName, Option<u64>>,
+    /// The services that it no longer has, because they or their backups were deleted.
+    #[serde(default)]
+    pub deleted: BTreeSet<ServiceName>,
     /// The first operations that came after it, each with its author.
     pub before: Vec<String>,
 }

@@ -46,13 +46,11 @@ pub(super) fn remainder(
             "release {release} is no longer kept, so only the data is restored"
         ));
     }
-    let is_deleted =
-        |name: &_, _: &mut _| application.services.iter().all(|known| known.name != *name);
-    for (service, _) in point.services.extract_if(.., is_deleted) {
+    for service in &point.deleted {
         let typed = typed_application(application);
         connection.warn(format!(
-            "`{service}` was deleted after this point, so a release that uses it gets an empty one: \
-             `pm service show {typed} {service}` then lists the backup from before the deletion"
+            "this point's data of `{service}` was deleted, so it is not restored; a deleted service comes back empty. \
+             Afterwards, `pm service show {typed} {service}` lists its remaining backups"
         ));
     }
     if point.release.is_none() && point.services.is_empty() {

@@ -99,6 +99,9 @@ async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()>
     )
     .await
     .context(shown.clone())?;
+    // The new database has the same name, but not the archive of the point.
+    let again = pm_line(&dev, "protect shop --restore 1 --yes").await?;
+    assert!(again.stderr.contains("`db` was deleted"), "{again:?}");
     assert_eq!(
         run(&dev, "cat uploads/a; sql 'TABLE orders'").await?,
         "photo\n7\n"

@@ -1,6 +1,6 @@
 //! Points to return to: a time in the archive or a recent backup for each service, and the release.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::protection::ReturnPoint;
 use common::api::services::OrderView;
@@ -113,8 +113,33 @@ impl Application {
                 at,
                 release: self.current,
                 services,
+                deleted: BTreeSet::new(),
                 before: vec![before],
             }),
+        }
+    }
+
+    /// Removes a service from the points whose backup or archive is being deleted. A later service with its name has
+    /// another archive, and uses the same numbers for other backups.
+    pub(crate) fn remove_from_points(
+        &mut self,
+        service: &ServiceName,
+        is_deleted: impl Fn(Option<u64>) -> bool,
+    ) {
+        for point in self
+            .protection
+            .iter_mut()
+            .flat_map(|protection| &mut protection.points)
+        {
+            if point
+                .services
+                .get(service)
+                .copied()
+                .is_some_and(&is_deleted)
+            {
+                point.services.remove(service);
+                point.deleted.insert(service.clone());
+            }
         }
     }
 

@@ -119,6 +119,7 @@ impl LogCommand for DeleteService {
             application.attached.retain(|one| one.name != self.service);
             application.going.extend::<Vec<ServiceSpec>>(removed);
             application.backups.remove(&self.service);
+            application.remove_from_points(&self.service, |_| true);
             for version in application.versions.values_mut() {
                 let mut services = version.spec.services.iter();
                 if services.any(|one| one.name == self.service) {

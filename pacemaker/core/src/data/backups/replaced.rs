@@ -65,6 +65,9 @@ impl LogCommand for DeleteBackup {
         if let BackupLocation::Beside { order, .. } = backup.place {
             backups.discarded.insert(order);
         }
+        if let Some(application) = change.application(application) {
+            application.remove_from_points(service, |backup| backup == Some(self.number));
+        }
         Ok(Outcome::Done)
     }
 }

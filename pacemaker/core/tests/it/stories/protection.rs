@@ -4,7 +4,7 @@ use common::id::ApplicationId;
 use common::manifest::service::POSTGRES;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{AdoptProtocol, Command, MarkPoint, Protect};
+use pacemaker_core::command::{AdoptProtocol, Command, DeleteBackup, MarkPoint, Protect};
 use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::protection::PointReadiness;
 
@@ -146,4 +146,30 @@ fn flood_of_releases_does_not_displace_the_release_of_a_point() {
             .versions
             .contains_key(&first)
     );
+}
+
+#[test]
+fn deleted_backup_leaves_only_the_points_that_had_it() {
+    let mut world = world(327);
+    protect(&mut world, SHOP);
+    for _ in 0..2 {
+        back_up(&mut world, None);
+        let mark = MarkPoint {
+            application: SHOP,
+            before: Some("agent: deploy".to_owned()),
+        };
+        world.apply(&Command::MarkPoint(mark)).unwrap();
+    }
+
+    let delete = DeleteBackup {
+        application: SHOP,
+        service: service(),
+        number: 1,
+    };
+    world.apply(&Command::DeleteBackup(delete)).unwrap();
+
+    let points = world.state.protection_view(SHOP, world.now).unwrap().points;
+    assert!(points[0].services.is_empty() && points[1].deleted.is_empty());
+    assert_eq!(points[0].deleted, [service()].into());
+    assert_eq!(points[1].services, [(service(), Some(2))].into());
 }
