@@ -8,8 +8,10 @@ pub(crate) mod new_application;
 pub(crate) mod queue;
 pub(crate) mod review;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
+use std::sync::Mutex;
 
 use agent::random_text;
 use common::api::{ApplicationView, Endpoint, Form, Json, Names, NoQuery};
@@ -372,12 +374,14 @@ pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
 }
 
-/// Prints the cluster's message about a point to return to, unless it repeats the previous message.
+/// Prints each message about points to return to once, and only the first point of each application. Later points would
+/// undo only a part of the command.
 fn report_point(text: &str) {
-    static LAST: std::sync::Mutex<String> = std::sync::Mutex::new(String::new());
-    if LAST
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let subject = text.split_once("--restore").map_or(text, |parts| parts.0);
+    if PRINTED
         .lock()
-        .is_ok_and(|mut last| std::mem::replace(&mut *last, text.to_owned()) != text)
+        .is_ok_and(|mut printed| printed.insert(subject.to_owned()))
     {
         crate::terminal::progress::write_stderr(&format!("protected: {text}"));
     }

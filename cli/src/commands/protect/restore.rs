@@ -84,6 +84,7 @@ pub(super) async fn run(
     application: &ApplicationView,
     point: &ReturnPoint,
 ) -> CommandResult {
+    back_up_present_data(connection, application, point).await;
     // A rollback that fails uses up its approval, so one that needs an approval must succeed at the first attempt.
     let may_stop = application.stopped.is_none() && !point.services.is_empty();
     if may_stop && has_warning(connection, application, point).await? {
@@ -97,6 +98,30 @@ pub(super) async fn run(
             point.number, application.name
         )
     })
+}
+
+/// Makes new backups for the point that undoes the restore. It could otherwise use those that are being restored.
+async fn back_up_present_data(
+    connection: &Connection,
+    application: &ApplicationView,
+    point: &ReturnPoint,
+) {
+    let services = application
+        .services
+        .iter()
+        .filter(|service| service.is_used);
+    for name in services.map(|service| &service.name) {
+        let words = ["pm", "service", "backup", &application.name, name.as_str()];
+        if let Some(Some(_)) = point.services.get(name)
+            && let Err(error) = run_step(connection, &words).await
+        {
+            // Lost data must still be restorable. Without any recent backup, the cluster asks for an approval.
+            connection.warn(format!(
+                "could not back up `{name}` first: {}",
+                error.reason
+            ));
+        }
+    }
 }
 
 /// True if the rollback to a point has a warning.
@@ -225,7 +250,12 @@ async fn restore_data(
             &source,
             "--yes",
         ];
-        run_step(connection, &words).await?;
+        run_step(connection, &words).await.inspect_err(|_| {
+            let (typed, number) = (typed_application(application), point.number);
+            connection.warn(format!(
+                "the restore stopped at `{service}`; once the cause is fixed, `pm protect {typed} --restore {number}` completes it"
+            ));
+        })?;
     }
     Ok(())
 }

@@ -47,6 +47,32 @@ async fn release_that_cannot_start_on_the_damaged_data_is_restored() -> Result<(
 }
 
 #[tokio::test]
+async fn restore_prints_one_command_that_brings_back_the_latest_writes() -> Result<()> {
+    let (dev, _shop) = shop_with_files().await?;
+    protect(&dev, "shop").await?;
+    run(&dev, "echo newer >uploads/a").await?;
+    pm_line(&dev, "env set shop MODE=new").await?;
+
+    let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
+
+    assert_eq!(run(&dev, "cat uploads/a; echo $MODE").await?, "photo\n\n");
+    let hints: Vec<_> = restored
+        .stderr
+        .split("to undo this: `pm ")
+        .skip(1)
+        .collect();
+    assert_eq!(hints.len(), 1, "{restored:?}");
+    let (undo, _) = hints[0].split_once('`').context("the command is quoted")?;
+    pm_line(&dev, &format!("{undo} --yes")).await?;
+    assert_eq!(
+        run(&dev, "cat uploads/a; echo $MODE").await?,
+        "newer\nnew\n"
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn restore_with_a_warning_needs_one_approval_and_serves_until_then() -> Result<()> {
     let (dev, mut shop) = shop_with_files().await?;
     protect(&dev, "shop").await?;
