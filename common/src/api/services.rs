@@ -164,7 +164,7 @@ pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endp
 pub const REMOVE_WITHOUT_BACKUP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> =
     Endpoint::post(
         "/v1/applications/{application}/services/{service}/delete-without-backup",
-        "delete the service without a backup",
+        "delete the service, keeping only its last backup",
         "Delete a service's data without making a final backup; its last backup is kept for a week",
     )
     .answers(204)

@@ -104,8 +104,12 @@ async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()>
     let mut shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
     shop.set("/application/keep", json!(["uploads"]))?;
     with_approval(&dev, &format!("deploy {} --yes", shop.argument()?)).await?;
-    // After another release, the one with the database is no longer warm.
-    pm_line(&dev, "env set shop MODE=plain").await?;
+    let too_early = with_approval(&dev, "service delete shop db --yes").await;
+    assert!(
+        format!("{too_early:?}").contains("`pm release stop shop 1`"),
+        "{too_early:?}"
+    );
+    pm_line(&dev, "release stop shop 1").await?;
     with_approval(&dev, "service delete shop db --yes").await?;
 
     let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;

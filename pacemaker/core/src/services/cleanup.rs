@@ -83,11 +83,21 @@ impl DeleteService {
             services.any(|one| one.name == self.service)
                 && (is_known || instances.any(|one| !has_no_process(one.seen.state)))
         };
-        if let Some(version) = application.versions.values().find(is_in_use) {
-            let reason = format!(
-                "release {} of `{}` uses `{}`: deploy a release without it first, or use `pm service detach`. The previous release runs for a while longer",
-                version.number, application.name, self.service
-            );
+        let is_current = |version: &&Version| application.current == Some(version.number);
+        if let Some(version) = application
+            .versions
+            .values()
+            .filter(is_in_use)
+            .max_by_key(is_current)
+        {
+            let (number, typed) = (version.number, state.typed(application.id));
+            let advice = if is_current(&version) {
+                "deploy a release without it first, or use `pm service detach`".to_owned()
+            } else {
+                format!("it runs for a while longer, or until `pm release stop {typed} {number}`")
+            };
+            let (name, service) = (&application.name, &self.service);
+            let reason = format!("release {number} of `{name}` uses `{service}`: {advice}");
             return Err(RejectionCode::Busy.with(reason));
         }
         Ok(application)
