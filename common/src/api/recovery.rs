@@ -58,6 +58,14 @@ pub struct ArchiveView {
     pub job: Option<JobId>,
 }
 
+impl ArchiveView {
+    /// True if the present moment can be recovered later.
+    #[must_use]
+    pub fn reaches_now(&self) -> bool {
+        self.failure.is_none() && self.windows.last().is_some_and(|window| window.is_open)
+    }
+}
+
 /// A period in which any time can be recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryWindow {

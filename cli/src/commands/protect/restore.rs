@@ -1,9 +1,10 @@
 //! `pm protect --restore`: brings back the release and the data of a point.
 
 use clap::Parser;
-use common::api::applications::ACT_ON_VERSION;
+use common::api::applications::{ACT_ON_VERSION, ServiceView};
 use common::api::comparison::Difference;
 use common::api::protection::ReturnPoint;
+use common::api::recovery::ARCHIVE;
 use common::api::{ApplicationView, VersionAction};
 use common::id::{ApplicationName, VersionNumber};
 use common::job::StepName;
@@ -49,15 +50,17 @@ pub(super) fn remainder(
     for service in &point.deleted {
         let typed = typed_application(application);
         connection.warn(format!(
-            "this point's data of `{service}` was deleted, so it is not restored; a deleted service comes back empty. \
-             Afterwards, `pm service show {typed} {service}` lists its remaining backups"
+            "this point's data of `{service}` was deleted, so it is not restored. If the service itself was deleted, \
+             it comes back empty. Afterwards, `pm service show {typed} {service}` lists its remaining backups"
         ));
     }
-    if point.release.is_none() && point.services.is_empty() {
+    let is_incomplete = point.release.is_none() || !point.deleted.is_empty();
+    if is_incomplete && point.services.is_empty() && earlier_release(application, &point).is_none()
+    {
         let action = format!("restore point {} of `{}`", point.number, application.name);
         return Err(CommandError::failed(
             action,
-            "it has no release or data that still exists",
+            "it has no earlier release or data that still exists",
         ));
     }
     Ok(point)
@@ -84,7 +87,7 @@ pub(super) async fn run(
     application: &ApplicationView,
     point: &ReturnPoint,
 ) -> CommandResult {
-    back_up_present_data(connection, application, point).await;
+    back_up_present_data(connection, application).await;
     // A rollback that fails uses up its approval, so one that needs an approval must succeed at the first attempt.
     let may_stop = application.stopped.is_none() && !point.services.is_empty();
     if may_stop && has_warning(connection, application, point).await? {
@@ -101,20 +104,17 @@ pub(super) async fn run(
 }
 
 /// Makes new backups for the point that undoes the restore. It could otherwise use those that are being restored.
-async fn back_up_present_data(
-    connection: &Connection,
-    application: &ApplicationView,
-    point: &ReturnPoint,
-) {
-    let services = application
-        .services
-        .iter()
-        .filter(|service| service.is_used);
-    for name in services.map(|service| &service.name) {
+async fn back_up_present_data(connection: &Connection, application: &ApplicationView) {
+    let own = application.services.iter().filter(|one| one.of.is_none());
+    // The cluster makes the first backup of a service itself.
+    for ServiceView { name, .. } in own.filter(|one| !one.backups.is_empty()) {
+        let path = (application.id, name.clone());
+        let archive = connection.get(&ARCHIVE, path, ACTION).await;
+        if archive.is_ok_and(|archive| archive.reaches_now()) {
+            continue;
+        }
         let words = ["pm", "service", "backup", &application.name, name.as_str()];
-        if let Some(Some(_)) = point.services.get(name)
-            && let Err(error) = run_step(connection, &words).await
-        {
+        if let Err(error) = run_step(connection, &words).await {
             // Lost data must still be restorable. Without any recent backup, the cluster asks for an approval.
             connection.warn(format!(
                 "could not back up `{name}` first: {}",

@@ -1,7 +1,7 @@
 //! Points to return to: which operations make them, and what restoring one brings back.
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, TestApp};
+use integration::{DevProcess, PmOutput, TestApp};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use testing::{need, require};
@@ -22,6 +22,14 @@ async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
     deploy(&dev, shop.set("/application/keep", json!(["uploads"]))?).await?;
     run(&dev, "echo photo >uploads/a").await?;
     Ok((dev, shop))
+}
+
+/// Runs the only command that an operation has printed for undoing it.
+async fn undo(dev: &DevProcess, output: &PmOutput) -> Result<()> {
+    let hints: Vec<_> = output.stderr.split("to undo this: `pm ").skip(1).collect();
+    assert_eq!(hints.len(), 1, "{output:?}");
+    let (command, _) = hints[0].split_once('`').context("the command is quoted")?;
+    pm_line(dev, &format!("{command} --yes")).await.map(drop)
 }
 
 #[tokio::test]
@@ -56,17 +64,50 @@ async fn restore_prints_one_command_that_brings_back_the_latest_writes() -> Resu
     let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
 
     assert_eq!(run(&dev, "cat uploads/a; echo $MODE").await?, "photo\n\n");
-    let hints: Vec<_> = restored
-        .stderr
-        .split("to undo this: `pm ")
-        .skip(1)
-        .collect();
-    assert_eq!(hints.len(), 1, "{restored:?}");
-    let (undo, _) = hints[0].split_once('`').context("the command is quoted")?;
-    pm_line(&dev, &format!("{undo} --yes")).await?;
+    undo(&dev, &restored).await?;
     assert_eq!(
         run(&dev, "cat uploads/a; echo $MODE").await?,
         "newer\nnew\n"
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn undoing_a_restore_keeps_the_rows_of_a_database_whose_archive_has_ended() -> Result<()> {
+    let dev = shop_with_data().await?;
+    protect(&dev, "shop").await?;
+    run(&dev, "true").await?;
+    // This makes sure that the point is archived before the schedule ends.
+    pm_line(&dev, "protect shop --restore 1 --yes").await?;
+    with_approval(&dev, "service backup shop db --every off").await?;
+    run(&dev, "sql 'INSERT INTO orders VALUES (8)'").await?;
+
+    let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
+
+    assert_eq!(run(&dev, "sql 'TABLE orders'").await?, "7\n");
+    undo(&dev, &restored).await?;
+    assert_eq!(run(&dev, "sql 'TABLE orders'").await?, "7\n8\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn point_whose_only_backup_was_deleted_is_refused() -> Result<()> {
+    let (dev, _shop) = shop_with_files().await?;
+    protect(&dev, "shop").await?;
+    run(&dev, "rm uploads/a").await?;
+    let shop = dev.application("shop").await?;
+    let number = shop.services[0].backups[0].number;
+    with_approval(&dev, &format!("service backup shop kept --delete {number}")).await?;
+
+    let refused = attempt(&dev, "protect shop --restore 1 --yes")
+        .await?
+        .failure()?;
+
+    assert!(
+        refused.stderr.contains("no earlier release or data"),
+        "{refused:?}"
     );
     dev.mark_passed();
     Ok(())

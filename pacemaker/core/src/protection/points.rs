@@ -245,9 +245,8 @@ impl State {
     }
 
     fn is_archiving(&self, id: ApplicationId, service: &ServiceName, now: Timestamp) -> bool {
-        self.archive_view(id, service, now).is_ok_and(|archive| {
-            archive.failure.is_none() && archive.windows.last().is_some_and(|window| window.is_open)
-        })
+        self.archive_view(id, service, now)
+            .is_ok_and(|archive| archive.reaches_now())
     }
 
     fn backup_obstacle(
