@@ -2,7 +2,7 @@
 
 use common::application::InstanceTypeSpec;
 use common::id::{Generation, NodeId};
-use common::instance::InstanceGoal;
+use common::instance::{InstanceGoal, InstanceState};
 use common::job::StepName;
 use common::time::Timestamp;
 
@@ -13,6 +13,7 @@ use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::jobs::JobRecord;
+use crate::records::nodes::NodeRecord;
 use crate::state::State;
 
 /// Plans for an application for which this tick has no other action. Returns true if it has reached its desired state,
@@ -113,7 +114,9 @@ fn plan_type(
 ) -> bool {
     let state = new_plan.state;
     let desired = state.desired_type(application, version, spec);
-    if !move_instances(new_plan, spec, &desired) {
+    let mut instances = desired.wanted.iter();
+    let must_wait = instances.any(|(instance, _)| awaits_report(new_plan, instance));
+    if must_wait || !move_instances(new_plan, spec, &desired) {
         return false;
     }
     place_missing(new_plan, application, version, spec, &desired, candidates);
@@ -130,6 +133,16 @@ fn plan_type(
             .wanted
             .iter()
             .all(|(instance, wanted)| goal_matches(instance, *wanted))
+}
+
+/// True for a lost instance whose node has come back, but has reported only to an earlier leader.
+///
+/// It probably still runs, and would be replaced on its own node. The wait ends with a report, or with a new silence.
+fn awaits_report(new_plan: &PlanBuilder<'_>, instance: &Instance) -> bool {
+    let node = || new_plan.state.nodes.get(&instance.node);
+    instance.seen.state == InstanceState::Lost
+        && !new_plan.reports.hearts.contains_key(&instance.node)
+        && node().is_some_and(NodeRecord::takes_work)
 }
 
 /// True if an instance's goal already matches its desired state.

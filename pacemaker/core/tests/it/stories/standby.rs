@@ -5,14 +5,15 @@ use common::manifest::runtime::LATEST;
 use common::manifest::service::POSTGRES;
 use common::node::Role;
 use common::replication::{ServerDuty, ServerStage, ServerStatus, SupervisorRequest};
+use pacemaker_core::action::Action;
 use pacemaker_core::command::{
-    Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby, StepReplication,
-    UpgradeServer,
+    Act, Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby,
+    StepReplication, UpgradeServer,
 };
 use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
 
 use super::lost_data::{SHOP, lead_for, name, shop};
-use super::nodes::silence;
+use super::nodes::{reconnect, silence};
 use crate::generators::node;
 use crate::world::{Behaviour, World};
 
@@ -357,4 +358,36 @@ fn shutdown_waits_only_until_primary_and_standby_have_switched() {
 
     assert_eq!(fixture.data_node(), Some(standby));
     assert_eq!(fixture.world.state.movable_instances_on(node), 0);
+}
+
+#[test]
+fn election_as_its_node_returns_does_not_replace_the_primary() {
+    let (
+        Fixture {
+            mut world, primary, ..
+        },
+        _,
+    ) = Fixture::paired();
+    let servers = |world: &World| {
+        let server = &world.state.applications()[&SERVER];
+        server.versions[&server.current.unwrap()].instances.clone()
+    };
+    let before = servers(&world);
+    silence(&mut world, primary);
+    world.run_for(10_000);
+    let heard = Act {
+        computed_at: world.state.applied(),
+        actions: vec![Action::MarkHeard {
+            node: primary,
+            role: Role::Heart,
+        }],
+    };
+    world.apply(&Command::Act(heard)).unwrap();
+
+    world.elect();
+    world.run_leader();
+    reconnect(&mut world, primary);
+    world.run_for(10_000);
+
+    assert_eq!(servers(&world), before);
 }
