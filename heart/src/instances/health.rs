@@ -381,7 +381,10 @@ async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> R
         if Instant::now() + wait >= limit.deadline {
             // A probe that the deadline interrupted says nothing about the application.
             let was_interrupted = Instant::now() >= limit.deadline;
-            let problem = previous.filter(|_| was_interrupted).unwrap_or(problem);
+            let problem = match previous {
+                Some(previous) if was_interrupted => previous,
+                Some(_) | None => problem,
+            };
             let text = format!("{problem}, after {}", limit.timeout);
             return Err(failure(FailureCode::Unhealthy, text));
         }

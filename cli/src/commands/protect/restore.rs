@@ -1,7 +1,7 @@
 //! `pm protect --restore`: brings back the release and the data of a point.
 
 use clap::Parser;
-use common::api::applications::{ACT_ON_VERSION, ServiceView};
+use common::api::applications::ACT_ON_VERSION;
 use common::api::comparison::Difference;
 use common::api::protection::ReturnPoint;
 use common::api::recovery::ARCHIVE;
@@ -105,9 +105,12 @@ pub(super) async fn run(
 
 /// Makes new backups for the point that undoes the restore. It could otherwise use those that are being restored.
 async fn back_up_present_data(connection: &Connection, application: &ApplicationView) {
-    let own = application.services.iter().filter(|one| one.of.is_none());
-    // The cluster makes the first backup of a service itself.
-    for ServiceView { name, .. } in own.filter(|one| !one.backups.is_empty()) {
+    for service in &application.services {
+        // Points leave out borrowed services, and the cluster makes the first backup of a service itself.
+        if service.of.is_some() || service.backups.is_empty() {
+            continue;
+        }
+        let name = &service.name;
         let path = (application.id, name.clone());
         let archive = connection.get(&ARCHIVE, path, ACTION).await;
         if archive.is_ok_and(|archive| archive.reaches_now()) {
