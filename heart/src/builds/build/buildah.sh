@@ -58,6 +58,12 @@ if [ -d $rewritten ]; then
     done
 fi
 
+# buildah reuses a step even if the files that it mounts have changed. A mount without a type is a bind mount.
+if grep -av '^\s*#' -- "$file" | grep -aoiE -- '--mount=\S+' | grep -aviE 'type=(cache|secret|ssh|tmpfs)' >/dev/null; then
+    echo "paasmaker: $file has a bind mount, so it is built without the layer cache"
+    options+=(--no-cache)
+fi
+
 # Only Docker's format keeps HEALTHCHECK and SHELL.
 buildah build --layers --format docker --network host --iidfile /tmp/image-id ${target:+"--target=$target"} \
     "${options[@]}" --file "$dockerfile" "./$context"

@@ -6,6 +6,9 @@ use integration::eventually;
 use super::{cluster, deploy, page, pm, run_inside};
 use crate::needs::assert_has;
 
+/// The last lines of a Dockerfile whose image serves its own files.
+const SERVE_ROOT: &str = "EXPOSE 8000\nCMD trap exit TERM; httpd -f -p 8000 -h / & wait\n";
+
 const DOCKERFILE: &str = r#"FROM busybox:1
 ARG WHO=world
 COPY --link --chown=www linked /srv/
@@ -52,6 +55,27 @@ async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<(
         run_inside(&dev, "modern", script).await?,
         format!("{built}second\n$WHO\n0 644\n999 755\n")
     );
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D4
+#[tokio::test]
+async fn step_with_a_bind_mount_sees_changed_files() -> Result<()> {
+    let (dev, _registry) = cluster().await?;
+
+    for mount in ["type=bind,from=files,source=/made,target=/in", "target=/in"] {
+        let dockerfile = format!(
+            "FROM busybox:1 AS files\nCOPY version /made/\nFROM busybox:1\n\
+             RUN --mount={mount} cp /in/version /index.html\n{SERVE_ROOT}"
+        );
+        for version in ["old", "newer"] {
+            let files = [("Dockerfile", dockerfile.as_str()), ("version", version)];
+            deploy(&dev, "bound", &files).await?.success()?;
+
+            assert_eq!(page(&dev, "bound").await?, version, "{mount}");
+        }
+    }
     dev.mark_passed();
     Ok(())
 }
