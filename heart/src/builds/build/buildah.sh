@@ -2,11 +2,7 @@
 context=$1 file=$2 target=$3
 [ -f "$file" ] || { echo "paasmaker: the source has no $file" >&2; exit 1; }
 
-# /dev/shm is in memory, so the logins never reach a disk.
 export HOME=/tmp TMPDIR=/tmp XDG_RUNTIME_DIR=/tmp BUILDAH_ISOLATION=chroot
-export REGISTRY_AUTH_FILE=/dev/shm/auth.json CONTAINERS_REGISTRIES_CONF=/dev/shm/registries.conf
-printf %s "$PM_LOGINS" > "$REGISTRY_AUTH_FILE"
-printf %s "$PM_REGISTRIES" > "$CONTAINERS_REGISTRIES_CONF"
 
 # buildah writes to /var and /run/lock, and changes flags of /dev that are locked in the sandbox's own mount.
 mount -t tmpfs tmpfs /var
@@ -24,6 +20,12 @@ mount --rbind /var/run /run
 ln -s /bin/false /var/helpers/netavark
 export CONTAINERS_HELPER_BINARY_DIR=/var/helpers BUILDAH_NOPIVOT=true
 
+# /var is now in memory, so logins and secrets never reach a disk. Unlike /dev/shm, it is hidden from the steps.
+mkdir -m 700 /var/private
+export REGISTRY_AUTH_FILE=/var/private/auth.json CONTAINERS_REGISTRIES_CONF=/var/private/registries.conf
+printf %s "$PM_LOGINS" > "$REGISTRY_AUTH_FILE"
+printf %s "$PM_REGISTRIES" > "$CONTAINERS_REGISTRIES_CONF"
+
 # Some file systems and kernels do not support overlays in a user namespace. Without them, each step is a full copy.
 driver=vfs
 mkdir -p /cache/buildah/probe/{lower,upper,work,root}
@@ -37,8 +39,8 @@ options=()
 for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do
     name=${variable#PM_*_}
     if grep -aqE "(id=|/run/secrets/)$name\b" -- "$file"; then
-        (umask 077 && printf %s "${!variable}" > "/dev/shm/secret-$name")
-        options+=(--secret "id=$name,src=/dev/shm/secret-$name")
+        (umask 077 && printf %s "${!variable}" > "/var/private/secret-$name")
+        options+=(--secret "id=$name,src=/var/private/secret-$name")
     elif grep -aqiE "^\s*ARG\s+(.*\s)?$name\b" -- "$file"; then
         case $variable in
             PM_VALUE_*) options+=(--build-arg "$name=${!variable}") ;;

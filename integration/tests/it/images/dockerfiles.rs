@@ -1,7 +1,7 @@
 //! Dockerfiles that are built although they could be translated, or whose syntax is newer than the node's `buildah`.
 
 use anyhow::Result;
-use integration::eventually;
+use integration::{PmOutput, eventually};
 
 use super::{cluster, deploy, page, pm, run_inside};
 use crate::needs::assert_has;
@@ -76,6 +76,28 @@ async fn step_with_a_bind_mount_sees_changed_files() -> Result<()> {
             assert_eq!(page(&dev, "bound").await?, version, "{mount}");
         }
     }
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D5
+#[tokio::test]
+async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()> {
+    let (dev, _registry) = cluster().await?;
+    let set = ["env", "set", "private", "TOKEN"];
+    PmOutput::with_input(&dev.config_home(), &set, "twelve-bytes")
+        .await?
+        .success()?;
+    let dockerfile = format!(
+        "FROM busybox:1\nRUN --mount=type=secret,id=TOKEN wc -c </run/secrets/TOKEN >/index.html\n\
+         RUN cat /dev/shm/* /var/private/* /run/secrets/* >>/index.html || true\n{SERVE_ROOT}"
+    );
+
+    deploy(&dev, "private", &[("Dockerfile", &dockerfile)])
+        .await?
+        .success()?;
+
+    assert_eq!(page(&dev, "private").await?, "12\n");
     dev.mark_passed();
     Ok(())
 }
