@@ -61,16 +61,14 @@ impl ProcessIdentity {
     /// the process ends, even if the caller is not its parent.
     ///
     /// # Errors
-    /// If the kernel refuses for another reason than a missing process.
+    /// If the process is running, but the kernel refuses.
     pub fn open_pidfd(&self) -> io::Result<Option<OwnedFd>> {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
             return Ok(None);
         };
-        match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(descriptor) if self.is_alive() => Ok(Some(descriptor)),
-            Ok(_) | Err(rustix::io::Errno::SRCH) => Ok(None),
-            Err(errno) => Err(errno.into()),
-        }
+        let opened = pidfd_open(pid, PidfdFlags::empty());
+        // Errors count only for a live process: a stale PID may now be a thread's, which the kernel refuses to open.
+        Ok(self.is_alive().then_some(opened).transpose()?)
     }
 }
 
@@ -225,6 +223,21 @@ mod tests {
                 start_time_ticks: 4242,
             }
         );
+    }
+
+    /// S5
+    #[test]
+    fn pid_from_before_a_reboot_counts_as_ended_if_a_thread_has_it_now() {
+        let thread = std::thread::spawn(|| {
+            let stale = ProcessIdentity {
+                pid: rustix::thread::gettid().as_raw_pid().unsigned_abs(),
+                start_time_ticks: 1,
+                boot_id: "an earlier boot".to_owned(),
+            };
+            stale.open_pidfd()
+        });
+
+        assert!(thread.join().unwrap().unwrap().is_none());
     }
 
     #[test]
