@@ -42,7 +42,7 @@ use crate::instances::shared_directories;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::removal::discard;
 use crate::process::environment::{self, ProcessPaths};
-use crate::process::script::{EXECUTE, Scripts};
+use crate::process::script::{EXECUTE, Scripts, check_and_lists};
 use crate::process::shim::{LogLimits, Secrets};
 use crate::runtimes::{self, NodeRuntime};
 use crate::sandbox::MemoryRank;
@@ -465,16 +465,22 @@ fn with_run(
     image_command: Option<Vec<String>>,
 ) -> Result<(Vec<ShellScript>, Vec<String>), Failure> {
     let mut scripts = assigned.scripts.clone();
-    if !assigned.is_release && assigned.run.is_none() {
-        for script in &mut scripts {
-            if script
-                .commands
-                .first()
-                .is_some_and(|command| command.starts_with(FETCH_COMMAND))
-            {
-                script.commands.insert(0, runtimes::fetch_command());
+    // The scripts of a one-off command are startup commands, which run as they do for an instance.
+    if assigned.run.is_none() {
+        for script in scripts
+            .iter_mut()
+            .filter(|script| !script.commands.is_empty())
+        {
+            let text = script.commands.join("\n");
+            script.commands.clear();
+            if !assigned.is_release {
+                script.commands.push(super::cache::COMMAND.to_owned());
+                script.commands.extend(
+                    text.starts_with(FETCH_COMMAND)
+                        .then(runtimes::fetch_command),
+                );
             }
-            script.commands.insert(0, super::cache::COMMAND.to_owned());
+            script.commands.push(check_and_lists(&text));
         }
     }
     let command = assigned.run.as_ref().and_then(|run| run.command.as_ref());

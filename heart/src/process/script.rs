@@ -4,6 +4,8 @@
 //! log that the user reads. Everything that it started is killed when it ends, takes too long or is canceled, even if
 //! the heart has died meanwhile.
 
+mod and_lists;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
@@ -17,6 +19,7 @@ use host::set_owner;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::and_lists::check_and_lists;
 use super::ending::{describe, missing_users, resource_cause};
 use super::last_output;
 use super::runs::{self, Runs};
@@ -38,10 +41,11 @@ const KILL_TRIES: usize = 3;
 
 /// Comes before the commands: stops at the first failure, even in a pipe, and names the command.
 ///
-/// This does not use xtrace, because commands may contain secrets.
-const PRELUDE: &str = "set -eE -o pipefail
-trap 'printf \"paasmaker: this command ended with status %s: %s\\n\" \"$?\" \"$BASH_COMMAND\" >&2' ERR
-";
+/// This does not use xtrace, because commands may contain secrets. [`check_and_lists`] sets `pm__failed`.
+const PRELUDE: &str = r#"set -eE -o pipefail
+trap 'pm__status=$?; [[ $BASH_COMMAND = pm__failed=* ]] || pm__failed=$BASH_COMMAND
+printf "paasmaker: this command ended with status %s: %s\n" "$pm__status" "$pm__failed" >&2' ERR
+"#;
 
 /// The same for images, of which many have no bash.
 const IMAGE_PRELUDE: &str = "set -e\n";
@@ -300,6 +304,16 @@ mod tests {
         let written: serde_json::Value = serde_json::from_str(&written).unwrap();
         assert_eq!(written["VALUE"], value);
         assert_eq!(written["name"], "shop");
+    }
+
+    #[test]
+    fn failure_before_and_is_reported_with_its_command() {
+        let (_, output) = run(&[&check_and_lists("true && sh -c 'exit 3' && echo b")]);
+
+        assert_eq!(
+            output,
+            "paasmaker: this command ended with status 3: sh -c 'exit 3'\n"
+        );
     }
 
     #[test]

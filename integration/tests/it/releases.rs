@@ -146,3 +146,39 @@ async fn concurrent_deployments_run_one_after_another() -> Result<()> {
     dev.mark_passed();
     Ok(())
 }
+
+/// D13
+#[tokio::test]
+async fn failure_before_and_stops_a_build_and_a_release_but_not_a_start() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let commands =
+        json!({"commands": ["if true; then", "ls /absent && echo b", "fi", "echo next"]});
+    let plugins = |plugin| json!([{"plugin": plugin, "parameters": commands}]);
+
+    for (key, value, is_deployed) in [
+        (
+            "/application/prepare",
+            json!({"commands": plugins("paasmaker.prepare.shell")}),
+            false,
+        ),
+        ("/application/release", commands.clone(), false),
+        (
+            "/instances/0/startup",
+            plugins("paasmaker.startup.shell"),
+            true,
+        ),
+    ] {
+        let mut shop = TestApp::command("shop", "python3 -u -m http.server %(port)d")?;
+        let output = dev
+            .pm(&["deploy", shop.set(key, value)?.argument()?])
+            .await?;
+
+        assert_eq!(output.code == Some(0), is_deployed, "{key}: {output:?}");
+        assert!(
+            is_deployed || output.stderr.contains("status 2: ls /absent"),
+            "{output:?}"
+        );
+    }
+    dev.mark_passed();
+    Ok(())
+}
