@@ -124,4 +124,22 @@ export async function inspect(page, modules, suffix = "") {
     });
     assert.deepEqual(faults, [], `${page.url()} at ${width} pixels`);
   }
+  await checkMainButtonUnderPointer(page);
+}
+
+/// C1
+async function checkMainButtonUnderPointer(page) {
+  const box = await page.evaluate(() => {
+    const buttons = [...document.querySelectorAll(".main")].filter((button) => button.checkVisibility());
+    return buttons.at(-1)?.getBoundingClientRect().toJSON();
+  });
+  if (!box) return;
+  await page.mouse.move(box.x + box.width / 2, box.y + box.height / 2);
+  const unreadable = await page.evaluate(() => {
+    const lightness = (color) => color.match(/\d+/g).slice(0, 3).reduce((sum, part) => sum + part / 3, 0);
+    const styles = [...document.querySelectorAll(".main:hover")].map((button) => getComputedStyle(button));
+    return styles.some((style) => Math.abs(lightness(style.color) - lightness(style.backgroundColor)) < 80);
+  });
+  await page.mouse.move(0, 0);
+  assert.ok(!unreadable, `${page.url()}: the main button is unreadable under the pointer`);
 }
