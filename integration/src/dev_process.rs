@@ -81,7 +81,15 @@ impl DevProcess {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_on_data_of(released: Released) -> Result<Self> {
-        let mut process = Self::new(DevOptions::default())?;
+        Self::start_with_data_of(released, DevOptions::default()).await
+    }
+
+    /// The same with options.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_with_data_of(released: Released, options: DevOptions) -> Result<Self> {
+        let mut process = Self::new(options)?;
         released.data("dev", process.directory())?;
         process.spawn()?;
         process.ready().await?;
@@ -230,6 +238,25 @@ impl DevProcess {
     pub async fn kill(&mut self) -> Result<()> {
         let mut child = self.child.take().context("pm dev runs")?;
         child.kill().await.context("killing pm dev")
+    }
+
+    /// Replaces the process with one of the `pm` that was built with the tests. The applications keep running.
+    ///
+    /// # Errors
+    /// If it is not running, or does not start again.
+    pub async fn upgrade(&mut self) -> Result<()> {
+        self.kill().await?;
+        self.options.program = None;
+        self.spawn()?;
+        self.ready().await
+    }
+
+    /// The `pm` that runs the cluster and its commands.
+    ///
+    /// # Errors
+    /// If it has not been built.
+    pub fn program(&self) -> Result<PathBuf> {
+        self.options.program()
     }
 
     /// Sends a signal, waits for the process to exit, and returns its exit code.

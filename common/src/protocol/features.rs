@@ -177,6 +177,7 @@ features! {
         Protection: "protected applications",
         RepositoryWatches: "polling a repository, and waiting for its checks",
     ],
+    6 => [],
 }
 
 impl Feature {
@@ -201,7 +202,7 @@ mod tests {
                 .count()
         };
 
-        assert_eq!([2, 3, 4].map(count), [30, 47, 35]);
+        assert_eq!([2, 3, 4, 5].map(count), [30, 47, 35, 17]);
         assert!(
             Feature::VERSIONS
                 .iter()

@@ -24,8 +24,16 @@ impl Released {
     pub const THIRD: Self = Self { protocol: 3 };
     /// A version with definitions of applications, sets of backups and encrypted traffic.
     pub const FOURTH: Self = Self { protocol: 4 };
+    /// A version with toolchains, isolation and protected applications.
+    pub const FIFTH: Self = Self { protocol: 5 };
     /// All of them, the oldest first.
-    pub const ALL: [Self; 4] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH];
+    pub const ALL: [Self; 5] = [
+        Self::FIRST,
+        Self::SECOND,
+        Self::THIRD,
+        Self::FOURTH,
+        Self::FIFTH,
+    ];
 
     fn file(self, name: &str) -> String {
         format!(

@@ -274,6 +274,11 @@ async fn run_under(
 }
 
 #[tokio::test]
+async fn the_fifth_release_is_upgraded_without_losing_a_request() -> Result<()> {
+    upgrade_from(Released::FIFTH).await
+}
+
+#[tokio::test]
 async fn the_fourth_release_is_upgraded_without_losing_a_request() -> Result<()> {
     upgrade_from(Released::FOURTH).await
 }

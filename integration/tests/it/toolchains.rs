@@ -5,9 +5,10 @@
 pub(crate) mod mirror;
 
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 
 use anyhow::Result;
-use integration::{DevOptions, DevProcess, pm_program};
+use integration::{DevOptions, DevProcess, Released};
 use tempfile::TempDir;
 use testing::{need, require};
 use tokio::process::Command;
@@ -24,11 +25,16 @@ struct Workbench {
 
 impl Workbench {
     async fn start() -> Result<Self> {
+        Self::start_with(None).await
+    }
+
+    async fn start_with(program: Option<PathBuf>) -> Result<Self> {
         require(&[need::ROOT, need::VENV, need::NPM]);
         let mirror = Mirror::start(Ipv4Addr::LOCALHOST).await?;
         let options = DevOptions {
             arguments: vec![format!("--toolchains={}/conda-forge", mirror.url)],
             intervals: "tool_updates=15000,archive=1000",
+            program,
             ..DevOptions::default()
         };
         Ok(Self {
@@ -44,7 +50,7 @@ impl Workbench {
         for step in steps.split_whitespace() {
             let mut bash = Command::new("bash");
             bash.env("XDG_CONFIG_HOME", self.dev.config_home())
-                .env("PM", pm_program()?)
+                .env("PM", self.dev.program()?)
                 .env("ROUTER", self.dev.router()?.to_string())
                 .env("HOST", DevProcess::host("NAME"))
                 .env("DATA", self.dev.data());
@@ -112,6 +118,26 @@ async fn database_of_the_node_moves_to_a_toolchain() -> Result<()> {
 
     bench.run("database_of_the_node postgis_is_added").await?;
 
+    bench.dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn toolchain_and_built_image_of_the_fifth_release_survive_the_upgrade() -> Result<()> {
+    require(&[
+        need::RELEASED_PROGRAMS,
+        need::BUILDAH,
+        need::BUSYBOX,
+        need::NFTABLES,
+    ]);
+    let programs = tempfile::tempdir()?;
+    let mut bench = Workbench::start_with(Some(Released::FIFTH.program(programs.path())?)).await?;
+    bench.run("deploy_toolchain_and_dockerfile").await?;
+    bench.mirror.stop().await?;
+
+    bench.dev.upgrade().await?;
+
+    bench.run("both_restart_build_and_roll_back").await?;
     bench.dev.mark_passed();
     Ok(())
 }

@@ -3,11 +3,14 @@
 use anyhow::{Context as _, Result, ensure};
 use common::id::WorkspaceStub;
 use common::protocol::ProtocolVersion;
-use integration::{DevProcess, Released, eventually};
+use integration::{DevOptions, DevProcess, Released, eventually};
 use serde_json::Value;
 use testing::{need, require};
 
 use crate::support::body;
+
+/// 2027-01-02, in seconds of Unix time.
+const DAY_AFTER_FIFTH_RELEASE: i64 = 1_798_848_000;
 
 #[tokio::test]
 async fn dev_data_from_the_first_pm_version_loads_and_keeps_working() -> Result<()> {
@@ -49,20 +52,57 @@ async fn dev_data_from_the_fourth_pm_version_loads_and_keeps_working() -> Result
     has_applications(&dev, 5, &others).await?;
     has_settings_services_and_users(&dev).await?;
     has_rules_and_kept_files(&dev).await?;
-    prints(&dev, "app export guestbook", &["memory: 300M"]).await?;
-    prints(&dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
-    // The secret is newer than the release.
-    prints(&dev, "--workspace staging restart hello", &[]).await?;
-    let secret = "--workspace staging run hello -- printenv SHARED_KEY";
-    prints(&dev, secret, &["secret-of-staging"]).await?;
-    prints(&dev, "service restore wiki --all --yes", &[]).await?;
-    prints(&dev, "run wiki -- ls pages", &["first.txt"]).await?;
-    let paused = DevProcess::host("paused");
-    assert_eq!(dev.get(&paused, "/").await?.status, 503);
-    prints(&dev, "start paused", &[]).await?;
-    assert_eq!(dev.get(&paused, "/").await?.status, 200);
+    has_definitions_and_backup_sets(&dev).await?;
     rolls_back(&dev, 4).await?;
     dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn dev_data_from_the_fifth_pm_version_loads_and_keeps_working() -> Result<()> {
+    require(&[need::POSTGRES]);
+    // A point lasts for a week, so the cluster starts on the day after its data was written.
+    let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
+    let options = DevOptions {
+        seconds_ahead: DAY_AFTER_FIFTH_RELEASE - now,
+        ..DevOptions::default()
+    };
+    let dev = DevProcess::start_with_data_of(Released::FIFTH, options).await?;
+    let others = [
+        ("notes", 1),
+        ("db.notes", 1),
+        ("wiki", 3),
+        ("paused", 1),
+        ("ledger", 3),
+    ];
+    has_applications(&dev, 5, &others).await?;
+    has_settings_services_and_users(&dev).await?;
+    has_rules_and_kept_files(&dev).await?;
+    has_definitions_and_backup_sets(&dev).await?;
+    // Its page is the number of its rows.
+    answers(&dev, "ledger", "2").await?;
+    prints(&dev, "protect ledger", &["omar", "release 2, backup 1"]).await?;
+    prints(&dev, "protect ledger --restore 1 --yes", &[]).await?;
+    answers(&dev, "ledger", "1").await?;
+    rolls_back(&dev, 4).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+/// Checks the data that the fourth release has added.
+async fn has_definitions_and_backup_sets(dev: &DevProcess) -> Result<()> {
+    prints(dev, "app export guestbook", &["memory: 300M"]).await?;
+    prints(dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
+    // The secret is newer than the release.
+    prints(dev, "--workspace staging restart hello", &[]).await?;
+    let secret = "--workspace staging run hello -- printenv SHARED_KEY";
+    prints(dev, secret, &["secret-of-staging"]).await?;
+    prints(dev, "service restore wiki --all --yes", &[]).await?;
+    prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
+    let paused = DevProcess::host("paused");
+    assert_eq!(dev.get(&paused, "/").await?.status, 503);
+    prints(dev, "start paused", &[]).await?;
+    assert_eq!(dev.get(&paused, "/").await?.status, 200);
     Ok(())
 }
 

@@ -176,6 +176,11 @@ async fn fourth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Res
     check_interop(Released::FOURTH).await
 }
 
+#[tokio::test]
+async fn fifth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+    check_interop(Released::FIFTH).await
+}
+
 async fn check_interop(released: Released) -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
@@ -219,7 +224,13 @@ async fn check_interop(released: Released) -> Result<()> {
             .await?;
     }
     assert_eq!(stubs().await?, count);
-    admin.isolate_under_load().await
+    if released.protocol < Released::FIFTH.protocol {
+        return admin.isolate_under_load().await;
+    }
+    // Later releases isolate a new cluster if they can.
+    let isolation = admin.json(&["cluster", "isolate", "show"]).await?;
+    assert_eq!(isolation["is_on"], rustix::process::geteuid().is_root());
+    Ok(())
 }
 
 #[tokio::test]
@@ -340,8 +351,8 @@ async fn check_data_loads(released: Released) -> Result<()> {
     fs::create_dir_all(&login)?;
     let known = fs::read_to_string(admin.directory.path().join("login.json"))?;
     let (address, hostname) = match released {
-        Released::THIRD | Released::FOURTH => ("127.0.0.1:4350", "localhost"),
-        _ => ("127.0.0.1:4360", "apps.example.test"),
+        Released::FIRST | Released::SECOND => ("127.0.0.1:4360", "apps.example.test"),
+        _ => ("127.0.0.1:4350", "localhost"),
     };
     // It has an address of its own here.
     let known = known.replace(address, &admin.api(1));
