@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pacemaker_core::State;
+use pacemaker_raft::Replica;
 
 use crate::auth::sealing::Sealer;
-use crate::consensus::replica::Replica;
 
 /// The cluster's state, the key to its secrets, and the administrator's hooks. Clones share them.
 #[derive(Clone, Debug)]

@@ -37,6 +37,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordBackup};
 use pacemaker_core::data::DueBackup;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
+use pacemaker_raft::Proposer;
 use tokio::sync::oneshot;
 
 use self::waiting::{BackupPermits, with_permit};
@@ -44,7 +45,6 @@ use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::nodes::one_off::OneOffs;
-use crate::raft::Proposer;
 use crate::services::Transfer;
 use crate::storage::blobs::Packages;
 

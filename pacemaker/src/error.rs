@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 
 use pacemaker_core::command::Rejection;
+use pacemaker_raft::identity::IdentityError;
+use pacemaker_raft::{OpenError, ProposeError};
 
 use crate::config::ConfigError;
-use crate::consensus::identity::IdentityError;
-use crate::raft::{OpenError, ProposeError};
 
 /// Why a pacemaker did not start, or stopped.
 #[derive(Debug, thiserror::Error)]

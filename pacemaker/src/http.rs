@@ -92,6 +92,8 @@ use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
 use node::tls::Tls;
+use pacemaker_raft::peer::Peers;
+use pacemaker_raft::{Proposer, Replica};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -105,9 +107,7 @@ use tower_http::trace::TraceLayer;
 use crate::auth::authority::Authority;
 use crate::auth::passwords::Passwords;
 use crate::consensus::membership::Members;
-use crate::consensus::peer::Peers;
 use crate::consensus::peer_requests::Pacemakers;
-use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
 use crate::data::BackupRunner;
 use crate::data::backups::cluster::BackupWriter;
@@ -128,7 +128,6 @@ use crate::monitoring::metrics::Metrics;
 use crate::monitoring::statistics::Rounds;
 use crate::nodes::one_off::OneOffs;
 use crate::nodes::requests::NodeRequests;
-use crate::raft::Proposer;
 use crate::storage::instance_logs::InstanceLogs;
 use crate::wall_clock::WallClock;
 
@@ -229,9 +228,9 @@ impl Api {
     /// The newest report of each node, from the leader.
     async fn reports(
         &self,
-    ) -> Result<pacemaker_core::node_reports::NodeReports, crate::raft::ProposeError> {
+    ) -> Result<pacemaker_core::node_reports::NodeReports, pacemaker_raft::ProposeError> {
         let reports = self.leader.node_reports().await;
-        reports.map_err(|_| crate::raft::ProposeError::NoLeader)
+        reports.map_err(|_| pacemaker_raft::ProposeError::NoLeader)
     }
 
     /// Reads and stores the backups of services.

@@ -25,18 +25,17 @@ use pacemaker_client::Connections;
 use pacemaker_core::Planner;
 use pacemaker_core::command::{Act, Command, Outcome};
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_raft::peer::{PeerResponse, Request};
+use pacemaker_raft::{Proposer, Replica, Status};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::consensus::peer::{PeerResponse, Request};
-use crate::consensus::replica::Replica;
 use crate::leader::probe::Prober;
 use crate::leader::reach_checks::ReachChecker;
 use crate::leader::reports::LatestReports;
 use crate::leader::witnesses::{ReceivedReports, Witnesses};
 use crate::monitoring::metrics::{Metrics, NodeReportLabel};
-use crate::raft::{Proposer, Status};
 
 /// The longest time between two passes of a leader, and so how precisely it notices silent nodes.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);

@@ -15,8 +15,8 @@
 //! | the leader's duties (`duties`) | the state, the time | services, certificates, deployed repositories, backups; records of them |
 //! | crons (`duties::crons`) | the state, the wall clock | records of due runs; requests to instances; their results |
 //! | blobs (`storage::blobs`) | time, the state | intact packages; removal of files that the state does not name |
-//! | links to peers (`consensus::peer`) | requests to other pacemakers | their responses, and which peers are gone |
-//! | `watch_peers` (`raft`) | the group, peers that are gone | links, elections |
+//! | links to peers (`pacemaker_raft::peer`) | requests to other pacemakers | their responses, and which peers are gone |
+//! | `watch_peers` (`pacemaker_raft`) | the group, peers that are gone | links, elections |
 //! | membership | nodes that are pacemakers | changes of the Raft group, while leading |
 //! | founding (`consensus::founding`) | the state as a leader knows it | readiness; the founder's first commands |
 //! | HTTP (`http`) | requests | proposals, answers, packages and job logs on disk |
@@ -48,7 +48,6 @@ mod leader;
 mod monitoring;
 mod nodes;
 mod quota;
-mod raft;
 mod services;
 mod ssh;
 mod start;
@@ -62,20 +61,20 @@ pub use pacemaker_core::records::cluster::ClusterSettings;
 
 pub use crate::auth::authority::{Authority, AuthorityError};
 pub use crate::config::{ClusterIdentity, Config, ConfigError, token_hash};
-pub use crate::consensus::identity::IdentityError;
 pub use crate::crash_point::CrashPoint;
 pub use crate::data::backups::cluster::{
     ApplicationOutcome, BackupError, ClusterBackup, ClusterFolder, OpenedBackup, ServiceOutcome,
 };
 pub use crate::error::Error;
 pub use crate::http::not_found_page;
-pub use crate::raft::{LostMember, OpenError, ProposeError, RecoveryError, Survivor};
 pub use crate::start::{Running, start};
 pub use crate::storage::blobs::JOB_LOG_MAX_BYTES;
 pub use crate::wall_clock::WallClock;
 pub use pacemaker_console::Manual;
 pub use pacemaker_core::check_spec;
 pub use pacemaker_core::command::JoinTokenRecord;
+pub use pacemaker_raft::identity::IdentityError;
+pub use pacemaker_raft::{LostMember, OpenError, ProposeError, RecoveryError, Survivor};
 
 /// Starts a pacemaker and serves its API on `listener` until `shutdown`.
 ///

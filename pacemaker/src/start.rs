@@ -10,6 +10,10 @@ use common::protocol::ProtocolVersion;
 use common::secret::Secret;
 use node::dialer::Dialer;
 use pacemaker_client::Connections;
+use pacemaker_raft::identity::{Identity, random_id};
+use pacemaker_raft::peer::{Credentials, Event, PeerAddress, Peers};
+use pacemaker_raft::thread;
+use pacemaker_raft::{Proposer, Replica};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
@@ -19,12 +23,8 @@ use tokio_util::task::TaskTracker;
 use crate::auth::sealing::Sealer;
 use crate::config::Config;
 use crate::consensus::founding::prepare_cluster;
-use crate::consensus::identity::{Identity, random_id};
 use crate::consensus::membership::{MachineChecker, Members, StatusSource};
-use crate::consensus::peer::{Credentials, Event, PeerAddress, Peers};
 use crate::consensus::peer_requests::Pacemakers;
-use crate::consensus::replica::Replica;
-use crate::consensus::thread;
 use crate::context::ClusterContext;
 use crate::crash_point::Crash;
 use crate::data::backups::cluster::ScheduledBackups;
@@ -55,7 +55,6 @@ use crate::monitoring::scraper;
 use crate::monitoring::statistics::Rounds;
 use crate::nodes::one_off::OneOffs;
 use crate::nodes::requests::NodeRequests;
-use crate::raft::{self, Proposer};
 use crate::services::ServiceDuty;
 use crate::ssh;
 use crate::storage::blobs::Blobs;
@@ -106,8 +105,8 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let (thread, running) = thread::start("raft").map_err(Error::Thread)?;
     let starting = {
         let (directory, peers) = (config.data_dir.clone(), peers.clone());
-        let (replica, metrics) = (Arc::clone(&replica), metrics.clone());
-        async move { raft::start(&directory, founder, peers, replica, metrics).await }
+        let (replica, metrics) = (Arc::clone(&replica), metrics.log.clone());
+        async move { pacemaker_raft::start(&directory, founder, peers, replica, metrics).await }
     };
     let proposer = thread.spawn(starting).await.map_err(Error::Task)??;
     // Kept until everything has started, or has been stopped after an error.
@@ -404,7 +403,7 @@ async fn load_identity(config: &Config) -> Result<Identity, Error> {
             path: directory.clone(),
             source,
         })?;
-        let has_log = raft::has_log(&directory);
+        let has_log = pacemaker_raft::has_log(&directory);
         Ok(Identity::load(&directory, member, &node_key, has_log)?)
     })
     .await

@@ -23,6 +23,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("package", &["common", "host"]),
     ("project", &["common"]),
     ("pacemaker-core", &["common"]),
+    (
+        "pacemaker-raft",
+        &["common", "host", "node", "pacemaker-core"],
+    ),
     ("node", &["common", "host"]),
     ("pacemaker-client", &["common", "host", "node"]),
     (
@@ -39,6 +43,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "pacemaker-client",
             "pacemaker-console",
             "pacemaker-core",
+            "pacemaker-raft",
         ],
     ),
     (
@@ -137,8 +142,8 @@ const CONFINED: [(&str, &[&str]); 6] = [
     ("clap_complete", &["paasmaker"]),
     ("clap_mangen", &["paasmaker"]),
     ("anyhow", &["agent", "integration"]),
-    ("openraft", &["pacemaker"]),
-    ("openraft-rt", &["pacemaker"]),
+    ("openraft", &["pacemaker-raft"]),
+    ("openraft-rt", &["pacemaker-raft"]),
 ];
 
 /// Files that may name axum beside those under a name with `http`: the API of a role, and where a
@@ -171,9 +176,8 @@ const FOLDERS_WITH_CYCLES: &[&str] = &[
     "pacemaker/core/src/crons",
     "pacemaker/core/src/instances",
     "pacemaker/core/src/jobs",
+    "pacemaker/raft/src/simulation",
     "pacemaker/src/http",
-    "pacemaker/src/raft",
-    "pacemaker/src/raft/simulation",
     "pacemaker/src/services",
     "pacemaker/src/ssh",
 ];
@@ -307,7 +311,7 @@ fn violations(sources: &[Source], violates: impl Fn(&Source) -> bool) -> Vec<&st
 fn found_in_pacemaker(sources: &[Source], word: &str) -> bool {
     sources
         .iter()
-        .any(|source| source.path.starts_with("pacemaker/src/") && source.uses(word))
+        .any(|source| source.path.starts_with("pacemaker/") && source.uses(word))
 }
 
 /// The module of a path such as `proxy/backends.rs` or `http::headers::Names`.
@@ -508,7 +512,7 @@ fn openraft_is_named_only_by_the_raft_modules() {
     assert!(found_in_pacemaker(&sources, "openraft"));
 
     let breaking = violations(&sources, |source| {
-        !source.path.starts_with("pacemaker/src/raft")
+        !source.path.starts_with("pacemaker/raft/")
             && (source.uses("openraft") || source.uses("openraft_rt"))
     });
 

@@ -71,7 +71,7 @@ impl Passwords {
     ) -> Result<T, HashError> {
         let permit = self.permits.acquire().await;
         let _permit = permit.map_err(|error| HashError(error.to_string()))?;
-        let result = crate::consensus::thread::spawn_blocking(work).await;
+        let result = pacemaker_raft::thread::spawn_blocking(work).await;
         result.map_err(|error| HashError(error.to_string()))
     }
 }

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use common::id::WorkspaceStub;
 use pacemaker_core::command::{Command, CreateWorkspace, InitializeCluster};
 use pacemaker_core::records::cluster::TokenRole;
+use pacemaker_raft::identity::random_id;
+use pacemaker_raft::{ProposeError, Proposer, Replica};
 
-use super::identity::random_id;
-use super::replica::Replica;
 use crate::config::{Config, token_hash};
 use crate::error::Error;
-use crate::raft::{ProposeError, Proposer};
 
 /// The workspace that a new cluster has.
 const FIRST_WORKSPACE: &str = "default";

@@ -23,14 +23,13 @@ use std::time::Duration;
 
 use common::id::{Generation, NodeId};
 use common::node::Role;
+use pacemaker_raft::peer::{Group, Lane, Member, PeerAddress, PeerResponse, Peers, Request};
+use pacemaker_raft::{CAUGHT_UP_ENTRIES, ProposeError, Proposer, Replica};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::clocks::Clocks;
-use super::peer::{Group, Lane, Member, PeerAddress, PeerResponse, Peers, Request};
-use super::replica::Replica;
-use crate::raft::{CAUGHT_UP_ENTRIES, ProposeError, Proposer};
 use crate::storage::blobs::Fetches;
 
 pub(crate) use self::machines::MachineChecker;

@@ -13,9 +13,8 @@ use common::id::{JobId, NodeId, RunId};
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method};
 use pacemaker_client::Connections;
+use pacemaker_raft::peer;
 use reqwest::RequestBuilder;
-
-use super::peer;
 
 /// HEAD, GET, PUT: a package on the receiver's disk.
 pub(crate) const REPLICA_PACKAGE: &str = "/v1/replicas/packages/{digest}";

@@ -1,19 +1,19 @@
-//! The answering side of a connection between pacemakers: see [`super::peer`].
+//! The answering side of a connection between pacemakers: see [`pacemaker_raft::peer`].
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use pacemaker_core::command::Command;
+use pacemaker_raft::peer::{PeerResponse, Request, ResponseSender, SharedCommand, frame};
+use pacemaker_raft::{AppendStream, Proposer, SnapshotReceiver};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::membership::Members;
-use super::peer::{PeerResponse, Request, ResponseSender, SharedCommand, frame};
 use crate::leader::{Leader, ReportError};
-use crate::raft::{AppendStream, Proposer, SnapshotReceiver};
 
 /// The most requests of one connection in progress. Beyond that, reading waits.
 const IN_FLIGHT_MAX: usize = 4_096;

@@ -10,10 +10,10 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::data::DueBackup;
 use pacemaker_core::records::backups::OrderStage;
+use pacemaker_raft::Replica;
 use tokio::sync::Semaphore;
 
 use super::BackupRunner;
-use crate::consensus::replica::Replica;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::storage::blobs::JobLogs;
 

@@ -7,11 +7,11 @@ use host::Backoff;
 use pacemaker_core::State;
 use pacemaker_core::cluster::address_records::AddressChange;
 use pacemaker_core::command::{Command, RecordAddressChange};
+use pacemaker_raft::Proposer;
 
 use super::certificates::dns::{Change, Record, Zone};
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::context::ClusterContext;
-use crate::raft::Proposer;
 
 /// The time for which a removal must stay due. An agent restarts in less.
 const REMOVAL_DELAY: Duration = Duration::from_secs(10);

@@ -17,11 +17,10 @@ use pacemaker_client::Waker;
 use pacemaker_core::State;
 use pacemaker_core::applications::autoscale::{Demand, ScaledType, Scaler, WINDOW};
 use pacemaker_core::command::Command;
+use pacemaker_raft::{Proposer, Replica};
 
 use super::runner::{AttemptOutcome, Duty};
-use crate::consensus::replica::Replica;
 use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects, point};
-use crate::raft::Proposer;
 
 /// The time between two decisions, and the longest wait for a `url`.
 const INTERVAL: Duration = Duration::from_secs(2);

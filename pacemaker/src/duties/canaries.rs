@@ -12,11 +12,10 @@ use pacemaker_core::State;
 use pacemaker_core::applications::weights::{WINDOW, regression};
 use pacemaker_core::command::{Command, FailCanary};
 use pacemaker_core::records::rules::Canary;
+use pacemaker_raft::{Proposer, Replica};
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::consensus::replica::Replica;
 use crate::monitoring::statistics::{Rounds, Subjects, point};
-use crate::raft::Proposer;
 
 /// The time between two comparisons.
 const INTERVAL: Duration = Duration::from_secs(3);

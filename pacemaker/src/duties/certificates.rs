@@ -29,6 +29,7 @@ use host::{Backoff, error_chain};
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordAccount, Rejection, RemoveCertificate};
+use pacemaker_raft::Proposer;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -40,7 +41,6 @@ use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
 pub(crate) use self::sealed::{for_routers, seal_certificate, seal_eab_key, seal_key};
 use super::runner::{AttemptOutcome, Duty};
-use crate::raft::Proposer;
 use pacemaker_core::records::certificates::{Account, Acme, Authority};
 
 /// The name under which the account at an authority is sealed.

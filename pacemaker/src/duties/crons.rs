@@ -37,6 +37,8 @@ use pacemaker_core::command::{AbandonCronRuns, Command, DecideCrons, Outcome};
 use pacemaker_core::crons::CronPlanner;
 use pacemaker_core::records::crons::{CronDecision, CronGrant};
 use pacemaker_core::state::State;
+use pacemaker_raft::peer::Member;
+use pacemaker_raft::{Proposer, Replica, Status};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -45,13 +47,10 @@ use super::crons::choice::Balancer;
 use super::crons::in_flight::InFlight;
 use super::crons::permission::Permission;
 use super::crons::stopwatch::Stopwatch;
-use crate::consensus::peer::Member;
-use crate::consensus::replica::Replica;
 use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
 use crate::monitoring::metrics::{CronLabel, Metrics};
 use crate::nodes::one_off::OneOffs;
-use crate::raft::{Proposer, Status};
 use crate::storage::blobs::CronLogs;
 use crate::wall_clock::WallClock;
 

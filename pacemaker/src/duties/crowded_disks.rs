@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
+use pacemaker_raft::{Proposer, Replica};
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::consensus::membership::Members;
-use crate::consensus::replica::Replica;
-use crate::raft::Proposer;
 
 /// The time between two looks at the disks.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

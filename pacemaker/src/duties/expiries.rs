@@ -6,10 +6,9 @@ use std::time::Duration;
 use common::id::ApplicationId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Expire};
+use pacemaker_raft::{Proposer, Replica};
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::consensus::replica::Replica;
-use crate::raft::Proposer;
 
 /// The pause after a deletion was refused, or began and may fail in its final backup.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);

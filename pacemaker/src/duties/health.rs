@@ -15,16 +15,15 @@ use pacemaker_client::Waker;
 use pacemaker_core::command::{Command, FailRelease};
 use pacemaker_core::health::PageSource;
 use pacemaker_core::records::health::ReleaseWatch;
+use pacemaker_raft::{Proposer, Replica};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 use super::runner::{DutyLoop, propose_as_platform};
-use crate::consensus::replica::Replica;
 use crate::leader::Leader;
 use crate::monitoring::statistics::Rounds;
 use crate::nodes::requests::NodeRequests;
-use crate::raft::Proposer;
 
 pub(crate) use self::traffic::recent_traffic;
 

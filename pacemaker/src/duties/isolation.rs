@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ContinueIsolation};
+use pacemaker_raft::Proposer;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::raft::Proposer;
 
 /// The pause after a proposal has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -26,6 +26,7 @@ use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{self, Command, CreateToken, RecordFetch, Rejection, RevokeToken};
 use pacemaker_core::records::repositories::BRANCH;
 use pacemaker_core::records::settings::Sealed;
+use pacemaker_raft::{ProposeError, Proposer};
 use serde::{Deserialize, Serialize};
 
 use self::previews::preview_of;
@@ -34,7 +35,6 @@ use crate::auth::random::random_key;
 use crate::context::ClusterContext;
 use crate::nodes::one_off::{OneOffError, OneOffs};
 use crate::nodes::task::DelegatedTask;
-use crate::raft::{ProposeError, Proposer};
 
 pub(crate) use self::previews::{AbandonedPreviews, OutdatedPreviews};
 pub(crate) use self::watch::RepositoryWatches;

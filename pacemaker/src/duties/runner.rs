@@ -14,13 +14,12 @@ use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::records::users::{Author, PLATFORM};
+use pacemaker_raft::{Proposer, Replica};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::random::random_key;
-use crate::consensus::replica::Replica;
-use crate::raft::Proposer;
 
 /// The longest time between two looks at the state: some tasks become due without a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

@@ -8,13 +8,12 @@ use common::id::InstanceId;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, MoveInstance};
 use pacemaker_core::instances::{MoveProgress, TypeKey};
+use pacemaker_raft::{Proposer, Replica};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::consensus::replica::Replica;
 use crate::leader::Leader;
-use crate::raft::Proposer;
 
 /// For how many TTLs another node must have been available. A machine that comes and goes gets no instances.
 const SETTLED_TTLS: u32 = 10;

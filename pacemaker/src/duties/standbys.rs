@@ -17,13 +17,13 @@ use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
 use pacemaker_core::records::services::ServiceReference;
+use pacemaker_raft::Proposer;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
 use crate::context::ClusterContext;
 use crate::data::BackupRunner;
-use crate::raft::Proposer;
 use crate::services::password;
 
 /// The time limit for a server's response. A round that waits this long still fits into a lease twice.

@@ -15,13 +15,12 @@ use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::cluster::usage::{Amounts, HOUR};
 use pacemaker_core::command::{Command, RecordUsage};
+use pacemaker_raft::{Proposer, Replica};
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty};
-use crate::consensus::replica::Replica;
 use crate::monitoring::statistics::{Rounds, Subjects};
 use crate::nodes::requests::NodeRequests;
-use crate::raft::Proposer;
 
 /// The timeout for the disks of all nodes together: less than that of a request.
 const TIMEOUT: Duration = Duration::from_secs(8);

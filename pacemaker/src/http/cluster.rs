@@ -13,12 +13,12 @@ use common::id::{HostPattern, NodeId};
 use node::tls::wall_clock;
 use pacemaker_core::command::{Command, ForgetHostname, RecordMemberRemoved, SetHostname};
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_raft::ProposeError;
 
 use crate::consensus::membership::RemoveError;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, openapi, peer};
-use crate::raft::ProposeError;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![

@@ -94,7 +94,7 @@ async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<Lo
         let reason = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
         return Err(Failure::bad_request("passphrase_invalid", reason));
     }
-    let locking = crate::consensus::thread::spawn_blocking(move || lock(&authority, &passphrase));
+    let locking = pacemaker_raft::thread::spawn_blocking(move || lock(&authority, &passphrase));
     let locked = locking.await.map_err(io::Error::other).flatten();
     locked.map_err(|error| Failure::internal("locking the authority's key", &error))
 }

@@ -153,7 +153,7 @@ pub(crate) async fn read_replica_log(
 
 async fn read(api: &Api, run: RunId, after: u64) -> ApiResult<Option<Vec<u8>>> {
     let logs = api.cron_logs.clone();
-    crate::consensus::thread::spawn_blocking(move || logs.read(run, after))
+    pacemaker_raft::thread::spawn_blocking(move || logs.read(run, after))
         .await
         .map_err(|error| Failure::internal("reading a cron run's log", &error))?
         .map_err(|error| Failure::internal("reading a cron run's log", &error))

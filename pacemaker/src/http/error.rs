@@ -11,9 +11,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use pacemaker_core::State;
 use pacemaker_core::command::{Rejection, RejectionCode};
 use pacemaker_core::records::users::Scope;
+use pacemaker_raft::ProposeError;
 
 use crate::http::authentication::Caller;
-use crate::raft::ProposeError;
 
 /// An error answer.
 #[derive(Debug)]

@@ -26,6 +26,7 @@ use pacemaker_core::applications::no_package;
 use pacemaker_core::command::{Command, CommitPackage};
 use pacemaker_core::limits::PACKAGE_GRACE;
 use pacemaker_core::records::users::Author;
+use pacemaker_raft::ProposeError;
 
 use crate::auth::random::random_key;
 use crate::http::Api;
@@ -34,7 +35,6 @@ use crate::http::endpoint::{Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
 use crate::http::packages::failures::{fetch_failed, not_found, push_failed, refusal};
-use crate::raft::ProposeError;
 use crate::storage::blobs::{Incoming, UploadProgress};
 
 /// How long the rest of an unwanted body is read, so that its sender gets the answer.

@@ -1,5 +1,5 @@
 //! The endpoint at which other pacemakers connect: it admits them, and they continue in the protocol of
-//! [`crate::consensus::peer`].
+//! [`pacemaker_raft::peer`].
 
 use std::io;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use common::node::Role;
 use http::header::{AUTHORIZATION, CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use node::tls::{PeerIdentity, wall_clock};
+use pacemaker_raft::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
 
-use crate::consensus::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
 use crate::consensus::peer_server::{self, Service};
 use crate::http::Api;
 use crate::http::error::Failure;

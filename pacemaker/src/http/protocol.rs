@@ -7,8 +7,8 @@ use common::protocol::ProtocolVersion;
 use http::HeaderMap;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_raft::peer::RELEASE_TOO_OLD;
 
-use crate::consensus::peer::RELEASE_TOO_OLD;
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 

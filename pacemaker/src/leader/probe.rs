@@ -9,9 +9,8 @@ use common::time::{Span, Timestamp};
 use pacemaker_client::Connections;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_raft::Replica;
 use tokio::task::JoinSet;
-
-use crate::consensus::replica::Replica;
 
 /// The most probes at once. If the network is cut, they must not take a socket for each of a thousand nodes.
 const CONCURRENCY: usize = 64;

@@ -9,9 +9,8 @@ use common::id::{InstanceId, NodeId};
 use pacemaker_client::Connections;
 use pacemaker_core::State;
 use pacemaker_core::node_reports::NodeReports;
+use pacemaker_raft::Replica;
 use tokio::task::JoinSet;
-
-use crate::consensus::replica::Replica;
 
 /// Time between two questions to a router while an instance is in doubt. The router forgets its result after five seconds.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 
 use common::id::NodeId;
 use common::time::Span;
+use pacemaker_raft::Proposer;
+use pacemaker_raft::peer::{PeerResponse, Request};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-
-use crate::consensus::peer::{PeerResponse, Request};
-use crate::raft::Proposer;
 
 /// The timeout for a follower's response.
 const TIMEOUT: Duration = Duration::from_millis(500);

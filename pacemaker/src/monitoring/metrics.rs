@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pacemaker_raft::LogMetrics;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
@@ -26,12 +27,8 @@ const CRON_OUTCOMES: [&str; 7] = [
 /// The metrics; clones share their values.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
-    /// The duration of one durable commit of the log.
-    pub(crate) flush_seconds: Histogram,
-    /// The time from a proposal to its answer.
-    pub(crate) proposal_seconds: Histogram,
-    /// Proposals by result.
-    pub(crate) proposals: Family<ResultLabel, Counter>,
+    /// Flushes and proposals.
+    pub(crate) log: LogMetrics,
     /// Requests by route and status.
     pub(crate) requests: Family<RequestLabel, Counter>,
     /// Bytes of packages that were received.
@@ -70,13 +67,6 @@ struct Shared(Arc<Registry>);
 
 common::debug_fields!(Shared);
 
-/// The result of a proposal.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(crate) struct ResultLabel {
-    /// `accepted`, `rejected` or `failed`.
-    pub(crate) result: &'static str,
-}
-
 /// The result of an attempt or a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct CronLabel {
@@ -107,12 +97,8 @@ pub(crate) struct NodeReportLabel {
 impl Metrics {
     /// Creates the metrics, all at zero.
     pub(crate) fn new() -> Self {
-        // From 50 µs, about the fastest flush of a disk, to 1.6 s, longer than any request waits.
-        let seconds = || Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
         let mut metrics = Self {
-            flush_seconds: seconds(),
-            proposal_seconds: seconds(),
-            proposals: Family::default(),
+            log: LogMetrics::default(),
             requests: Family::default(),
             package_bytes_received: Counter::default(),
             package_bytes_sent: Counter::default(),
@@ -141,19 +127,7 @@ impl Metrics {
 
     fn register(&self) -> Registry {
         let mut registry = Registry::with_prefix(PREFIX);
-        registry.register_with_unit(
-            "raft_flush",
-            "Duration of one durable commit of the log",
-            Unit::Seconds,
-            self.flush_seconds.clone(),
-        );
-        registry.register_with_unit(
-            "proposal",
-            "Time from a proposal to its answer",
-            Unit::Seconds,
-            self.proposal_seconds.clone(),
-        );
-        registry.register("proposals", "Proposals by result", self.proposals.clone());
+        self.log.register(&mut registry);
         registry.register(
             "requests",
             "Requests by route and status",

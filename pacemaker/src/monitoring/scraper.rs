@@ -14,14 +14,13 @@ use common::time::Timestamp;
 use pacemaker_core::State;
 use pacemaker_core::records::applications::{Version, VersionGoal};
 use pacemaker_core::records::users::Scope;
+use pacemaker_raft::{Proposer, Replica};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::metrics::{Metrics, PREFIX, write};
-use crate::consensus::replica::Replica;
-use crate::raft::Proposer;
 
 /// The names of the states of nodes.
 const NODE_STATES: [(NodeState, &str); 4] = [

@@ -15,9 +15,9 @@ use node::tls::Tls;
 use pacemaker_client::{Connections, Waker};
 use pacemaker_core::command::Rejection;
 use pacemaker_core::instances::ClientPurpose;
+use pacemaker_raft::Replica;
 
 use crate::auth::sealing::{OpenError, Sealer};
-use crate::consensus::replica::Replica;
 
 /// The first number for instances that are not in the state, whose own numbers never get this high.
 const FIRST_ONE_OFF: u64 = 1 << 48;

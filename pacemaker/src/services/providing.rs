@@ -17,6 +17,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome, RecordServices, Rejection};
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::services::{CleanupKind, ServiceCleanup, ServiceGoal, ServiceWork, Source};
+use pacemaker_raft::{ProposeError, Proposer};
 use serde_json::{Map, Value};
 
 use super::cleanup::BACKOFF;
@@ -25,7 +26,6 @@ use super::{ServiceRequest, TIMEOUT, provider};
 use crate::auth::sealing::Sealer;
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::raft::{ProposeError, Proposer};
 use crate::storage::blobs::JobLogs;
 
 /// The pause between two attempts at what a job waits for.

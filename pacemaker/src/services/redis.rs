@@ -9,6 +9,7 @@ use std::io::{self, BufReader};
 
 use async_trait::async_trait;
 use common::manifest::service;
+use pacemaker_raft::thread::spawn_blocking;
 use serde_json::{Map, Value, json};
 
 use self::wire::RespClient;
@@ -16,7 +17,6 @@ use super::account::{Account, object};
 use super::beside::{SideDatabase, Swap};
 use super::transfer::{Content, ImportTarget, spawn_reader, spawn_writer};
 use super::{CheckResult, CreateResult, Provider, ServiceRequest};
-use crate::consensus::thread::spawn_blocking;
 
 pub(super) struct Redis;
 

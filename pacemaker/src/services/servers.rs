@@ -14,12 +14,12 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::ServerState;
+use pacemaker_raft::Replica;
 use tokio::time::Instant;
 
 use super::mongodb;
 use super::providing::TermProposer;
 use crate::auth::sealing::{OFFER, Sealer};
-use crate::consensus::replica::Replica;
 
 /// The name under which the password is sealed.
 const PASSWORD: &str = "SERVER_PASSWORD";

@@ -116,7 +116,7 @@ async fn blocking(
     work: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let permit = permits.acquire().await.map_err(io::Error::other)?;
-    let thread = crate::consensus::thread::spawn_blocking(move || {
+    let thread = pacemaker_raft::thread::spawn_blocking(move || {
         let _permit = permit;
         work()
     });

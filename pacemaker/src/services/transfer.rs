@@ -12,12 +12,12 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::services::Source;
+use pacemaker_raft::thread::spawn_blocking;
 use tokio::io::DuplexStream;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::beside::{SideDatabase, Swap};
 use super::{Provider, ServiceRequest, WalReader, provider, request_for};
-use crate::consensus::thread::spawn_blocking;
 use crate::context::ClusterContext;
 
 /// The buffer between a thread and the reader of its output.

@@ -30,6 +30,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pacemaker_raft::{Proposer, Replica};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -43,9 +44,7 @@ pub(crate) use self::packages::{Packages, package_path};
 use self::packages::{SWEEP_INTERVAL, SeenPackages, UnusedPackages};
 pub(crate) use self::push::PushError;
 use crate::consensus::peer_requests::Pacemakers;
-use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::Metrics;
-use crate::raft::Proposer;
 pub(crate) use immutable::{Incoming, PinGuard, ReceiveError, UploadProgress};
 
 /// The time between two searches for files to delete.

@@ -17,9 +17,9 @@ use common::api::logs::NodeLogSearch;
 use common::node::{Node, Role};
 use futures_util::Stream;
 use logs::StoredLog;
+use pacemaker_raft::Replica;
 
 use crate::consensus::peer_requests::Pacemakers;
-use crate::consensus::replica::Replica;
 use crate::nodes::requests::NodeRequests;
 
 /// A cloneable handle to the logs.

@@ -14,10 +14,10 @@ use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_client::Comparison;
 use pacemaker_core::notifications::MachineProblem;
+use pacemaker_raft::peer::{PeerResponse, Request};
 use parking_lot::Mutex;
 
 use super::Members;
-use crate::consensus::peer::{PeerResponse, Request};
 
 /// How long a pacemaker may take to report its time. A later answer says nothing about its clock.
 const TIMEOUT: Duration = Duration::from_millis(500);

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use common::assignment::DISK_RESERVE_BYTES;
+use pacemaker_raft::peer::{Group, PeerResponse, Request};
 
 use super::Members;
-use crate::consensus::peer::{Group, PeerResponse, Request};
 
 /// With less free space than this, a leader looks for a successor. It starts to refuse changes only at half of it.
 const LOW_SPACE_BYTES: u64 = 2 * DISK_RESERVE_BYTES;

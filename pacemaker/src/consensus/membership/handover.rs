@@ -11,10 +11,10 @@ use std::mem::replace;
 use std::time::Duration;
 
 use common::id::NodeId;
+use pacemaker_raft::peer::{Group, MemberStatus};
 use tokio::sync::Notify;
 
 use super::Members;
-use crate::consensus::peer::{Group, MemberStatus};
 
 /// A member that has not answered for this long counts as unreachable: four pings in a row were lost.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);

@@ -17,11 +17,11 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use host::error_chain;
 use node::tls::wall_clock;
+use pacemaker_raft::peer::is_expiry;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::consensus::peer::is_expiry;
 use crate::nodes::requests::NodeRequests;
 
 /// Handshakes with each machine. Of a network that loses a fifth of its packets, 99 checks in 100 lose two or more.

@@ -17,11 +17,11 @@ use node::tls::{Tls, wall_clock};
 use pacemaker_client::Comparison;
 use pacemaker_core::State;
 use pacemaker_core::notifications::MachineProblem;
+use pacemaker_raft::peer::{Group, Member, MemberStatus, PeerResponse, Request};
 
 use super::faults::Findings;
 use super::machines::{MachineChecker, MachineChecks, PINGS};
 use super::{Members, clocks};
-use crate::consensus::peer::{Group, Member, MemberStatus, PeerResponse, Request};
 
 /// Where a pacemaker finds its own status.
 #[derive(Clone)]

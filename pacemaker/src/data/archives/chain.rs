@@ -175,7 +175,7 @@ impl BackupRunner {
             return Ok(());
         };
         let store = self.packages.store.clone();
-        let free = crate::consensus::thread::spawn_blocking(move || store.free_bytes()).await?;
+        let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await?;
         if free.is_none_or(|free| used <= free / 3) {
             return Ok(());
         }

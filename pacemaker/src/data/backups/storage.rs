@@ -134,7 +134,7 @@ impl BackupRunner {
             .read(usage)
             .filter(|_| due.order.is_scheduled_backup())?;
         let store = self.packages.store.clone();
-        let free = crate::consensus::thread::spawn_blocking(move || store.free_bytes())
+        let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes())
             .await
             .ok()??;
         Some((usage, usage.budget(free)))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::id::{NodeId, RunId};
 use common::time::{Span, Timestamp};
 use pacemaker_core::records::crons::{CronReport, CronResult, CronRun, RunPhase};
+use pacemaker_raft::Replica;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 
 use super::attempt::{Attempt, AttemptResult, Caller, Interruption, Stop};
 use super::reports::{PendingReport, Reporter};
-use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::{CronLabel, Metrics};
 
 /// The most current attempts, each of which takes some hundred bytes to some ten kilobytes.

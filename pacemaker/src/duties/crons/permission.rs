@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use common::id::NodeId;
 use pacemaker_core::records::crons::CronGrant;
+use pacemaker_raft::{Proposer, Replica};
 
 use super::stopwatch::Stopwatch;
-use crate::consensus::replica::Replica;
-use crate::raft::Proposer;
 
 /// The most attempts to get a confirmation from the group that is still fresh when it arrives.
 const CONFIRMATIONS_MAX: usize = 5;

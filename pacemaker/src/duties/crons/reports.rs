@@ -8,10 +8,9 @@ use std::time::Duration;
 use common::id::NodeId;
 use pacemaker_core::command::{Command, Outcome, ReportCronRuns};
 use pacemaker_core::records::crons::CronReport;
+use pacemaker_raft::Proposer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-
-use crate::raft::Proposer;
 
 /// The most reports in one log entry.
 const REPORTS_MAX: usize = 512;

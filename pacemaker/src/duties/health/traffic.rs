@@ -14,9 +14,9 @@ use pacemaker_core::applications::weights::{WINDOW, more_errors};
 use pacemaker_core::command::{Command, RecordTrouble};
 use pacemaker_core::notifications::Traffic;
 use pacemaker_core::records::health::ReleaseWatch;
+use pacemaker_raft::Replica;
 
 use super::Examiner;
-use crate::consensus::replica::Replica;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::monitoring::statistics::{Rounds, Subjects, point};
 

@@ -12,12 +12,12 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, Deploy};
 use pacemaker_core::notifications::Alert;
 use pacemaker_core::records::applications::{Application, VersionGoal};
+use pacemaker_raft::Proposer;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::raft::Proposer;
 
 /// The time between two checks without a webhook.
 const DAY: Duration = Duration::from_secs(24 * 3600);

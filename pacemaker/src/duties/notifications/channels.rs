@@ -15,11 +15,11 @@ use common::api::IDEMPOTENCY_KEY;
 use common::api::notifications::{ChannelKind, Notification};
 use host::error_chain;
 use pacemaker_core::records::notifications::{Delivery, Subscription};
+use pacemaker_raft::Replica;
 use reqwest::{RequestBuilder, Url};
 
 pub(crate) use self::email::{MAIL_PASSWORD, check_mail_server};
 use crate::auth::sealing::Sealer;
-use crate::consensus::replica::Replica;
 
 /// The name under which the address of a channel is sealed.
 pub(crate) const ADDRESS: &str = "PM_CHANNEL";

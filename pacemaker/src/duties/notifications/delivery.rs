@@ -10,10 +10,10 @@ use common::time::Span;
 use host::Backoff;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordDelivery};
+use pacemaker_raft::Proposer;
 
 use super::Sender;
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::raft::Proposer;
 
 /// The timeout for a receiver. One that accepts a message later gets it again.
 const TIMEOUT: Duration = Duration::from_secs(60);

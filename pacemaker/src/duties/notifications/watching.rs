@@ -13,15 +13,14 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordIncidents};
 use pacemaker_core::notifications::{Alert, disk_forecast, forecast_cause};
 use pacemaker_core::records::users::Scope;
+use pacemaker_raft::{Proposer, Replica};
 use tokio::time::Instant;
 
 use crate::consensus::membership::Members;
-use crate::consensus::replica::Replica;
 use crate::duties::images::ImageUpdates;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects};
-use crate::raft::Proposer;
 
 /// The time between two looks at the state.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

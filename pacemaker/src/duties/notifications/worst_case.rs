@@ -12,13 +12,13 @@ use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::notifications::{Delivery, Heartbeat};
 use pacemaker_core::records::users::Scope;
+use pacemaker_raft::Proposer;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::channels::{ADDRESS, Sender, call};
 use super::watching::SETTLED_TTLS;
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::raft::Proposer;
 
 /// The time between two heartbeats: the shortest period of the usual monitors.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);

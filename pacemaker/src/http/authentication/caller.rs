@@ -10,8 +10,8 @@ use http::request::Parts;
 use node::tls::PeerIdentity;
 use pacemaker_core::State;
 use pacemaker_core::records::users::{Author, Scope};
+use pacemaker_raft::Replica;
 
-use crate::consensus::replica::Replica;
 use crate::http::authentication::user::User;
 use crate::http::error::{ApiResult, Failure};
 

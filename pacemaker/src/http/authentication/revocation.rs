@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
+use pacemaker_raft::Replica;
 
-use crate::consensus::replica::Replica;
 use crate::http::authentication::{Caller, caller, user};
 use crate::http::error::Failure;
 

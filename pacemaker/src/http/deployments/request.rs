@@ -128,7 +128,7 @@ async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
     }
     let text = text.to_owned();
     // A hostile manifest can take long to refuse, and must not delay other requests.
-    crate::consensus::thread::spawn_blocking(move || common::manifest::parse(&text))
+    pacemaker_raft::thread::spawn_blocking(move || common::manifest::parse(&text))
         .await
         .map_err(|error| Failure::internal("reading the manifest", &error))?
         .map_err(Failure::manifest)

@@ -43,7 +43,7 @@ pub(super) async fn source(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResul
         ));
     };
     let file = open(&api, &package).await?;
-    let parts = crate::consensus::thread::spawn_blocking(move || parts_of(file)).await;
+    let parts = pacemaker_raft::thread::spawn_blocking(move || parts_of(file)).await;
     let parts = parts.unwrap_or_else(|error| Err(error.into()));
     let parts = parts.map_err(|error| Failure::internal("reading a package", &error))?;
     Ok(SourceView { package, parts })

@@ -18,6 +18,7 @@ use futures_util::{Stream, StreamExt as _, TryFutureExt as _, TryStreamExt as _,
 use host::Backoff;
 use http::header::RANGE;
 use http::{Method, StatusCode};
+use pacemaker_raft::Replica;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use reqwest::Response;
@@ -26,7 +27,6 @@ use tokio::time::Instant;
 use super::disk::blocking;
 use super::immutable::{ReceiveError, Store, UploadProgress};
 use crate::consensus::peer_requests::{ANSWER_TIMEOUT, Pacemakers, Peer};
-use crate::consensus::replica::Replica;
 
 /// Files that are fetched at once: enough to use up a link or a disk.
 const FETCHES_AT_ONCE: usize = 4;

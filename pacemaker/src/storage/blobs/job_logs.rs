@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::id::JobId;
 use common::job::Job;
+use pacemaker_raft::Replica;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -32,7 +33,6 @@ pub(crate) use self::copies::ForwardOutcome;
 use super::disk::blocking;
 use super::growing::{AppendError, GrowingFiles, Store};
 use crate::consensus::peer_requests::Pacemakers;
-use crate::consensus::replica::Replica;
 
 /// The largest log of a job, in bytes; people do not read more than this.
 pub const JOB_LOG_MAX_BYTES: u64 = 16 * 1024 * 1024;

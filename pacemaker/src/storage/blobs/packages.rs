@@ -23,6 +23,7 @@ use futures_util::stream::BoxStream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ForgetPackages};
 use pacemaker_core::limits::PACKAGE_GRACE;
+use pacemaker_raft::{Proposer, Replica};
 use tokio::time::Instant;
 
 use super::disk::blocking;
@@ -30,9 +31,7 @@ use super::fetch::Fetches;
 use super::immutable::{ReferencedFile, Store, StoredFiles, final_path_in};
 use super::push::Pushes;
 use crate::consensus::peer_requests::{Pacemakers, REPLICA_PACKAGES};
-use crate::consensus::replica::Replica;
 use crate::monitoring::metrics::Metrics;
-use crate::raft::Proposer;
 
 /// The time between two searches for unused packages. Deleting one takes three of them.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);

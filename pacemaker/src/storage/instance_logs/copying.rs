@@ -17,13 +17,13 @@ use host::{blocking, error_chain, remove_if_present};
 use logs::{Chunk, StoredLog};
 use node::tls::wall_clock;
 use pacemaker_client::{LogChunk, LogPosition};
+use pacemaker_raft::Proposer;
 use reqwest::{RequestBuilder, Response, StatusCode};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::InstanceLogs;
 use crate::consensus::peer_requests::ANSWER_TIMEOUT;
-use crate::raft::Proposer;
 
 /// The time between two rounds, and so the output that a lost machine takes with it.
 const COPY_INTERVAL: Duration = Duration::from_secs(5);

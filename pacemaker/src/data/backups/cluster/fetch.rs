@@ -10,6 +10,7 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use common::time::Timestamp;
 use futures_util::TryStreamExt as _;
+use pacemaker_raft::thread::spawn_blocking;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::read::{BackupError, ClusterBackup, read_index};
@@ -17,7 +18,6 @@ use super::write::{head, package_file, tail};
 use super::{BackupIndex, WHOLE_FORMAT, archive_object, folder, is_archive, package_object};
 use crate::auth::authority::Authority;
 use crate::auth::sealing::Sealer;
-use crate::consensus::thread::spawn_blocking;
 use crate::data::bucket::{Store, is_lost};
 use crate::services::Content;
 use crate::storage::s3_endpoint::parse_endpoint;

@@ -12,12 +12,12 @@ use common::node::{Node, NodeDescription};
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
+use pacemaker_raft::StateCopy;
 
 use super::{
     AuthorityKey, BackupIndex, FORMAT, INDEX, KEY, MISSING, PACKAGES, STATE, sealer_of, signature,
 };
 use crate::auth::authority::{Authority, AuthorityError};
-use crate::raft::StateCopy;
 use crate::storage::blobs::package_path;
 
 /// The largest file that is read into memory. The state of a thousand applications has a few megabytes.

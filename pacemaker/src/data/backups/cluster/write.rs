@@ -9,12 +9,11 @@ use common::assignment::PackageReference;
 use common::digest::Digest;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use node::tls::wall_clock;
+use pacemaker_raft::{Proposer, Replica};
 use parking_lot::Mutex;
 
 use super::{AuthorityKey, BackupIndex, INDEX, MISSING, PACKAGES, STATE, WHOLE_FORMAT, signature};
 use crate::auth::authority::Authority;
-use crate::consensus::replica::Replica;
-use crate::raft::Proposer;
 use crate::services::Content;
 use crate::storage::blobs::{Packages, PinGuard};
 
@@ -45,7 +44,7 @@ impl BackupWriter {
             self.packages.store.clone(),
             wall_clock(),
         );
-        let copying = crate::consensus::thread::spawn_blocking(move || {
+        let copying = pacemaker_raft::thread::spawn_blocking(move || {
             let copy = proposer.copy_state();
             // The cluster may forget a package before its turn comes.
             let packages = copy.state().packages().iter().map(|(digest, record)| {

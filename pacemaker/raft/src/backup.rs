@@ -1,0 +1,125 @@
+//! A copy of the state for a backup, and the new group that a restore founds with it.
+//!
+//! As in a [recovery](super::recovery), the new group begins far beyond anything that the old one can have reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use common::id::{Generation, NodeId};
+use common::node::NodeDescription;
+use common::time::Timestamp;
+use openraft::Membership;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::storage::RaftLogStorage as _;
+use pacemaker_core::State;
+use pacemaker_core::command::{ApplyContext, Outcome};
+
+use super::recovery::skip_ahead;
+use super::snapshot_files::{Image, SnapshotFiles};
+use super::types::{MemberNode, SnapshotMeta, StoredMembership, Vote};
+use super::{Proposer, SNAPSHOT_DIRECTORY, open_log};
+use crate::identity::Identity;
+use crate::metrics::LogMetrics;
+
+/// The state at one moment, in the form of a snapshot.
+#[derive(Debug)]
+pub struct StateCopy(Image);
+
+impl Proposer {
+    /// Copies the state as it is applied here. Blocks.
+    pub fn copy_state(&self) -> StateCopy {
+        // The position may be a few entries behind the state. That does not matter, because a restore leaps.
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        StateCopy(Image {
+            meta: SnapshotMeta {
+                last_log_id: metrics.last_applied,
+                last_membership: StoredMembership::clone(&metrics.membership_config),
+            },
+            replica: self.replica.copy(),
+            former: BTreeSet::clone(&self.former.borrow()),
+        })
+    }
+}
+
+impl StateCopy {
+    /// Encodes the copy like a snapshot.
+    pub fn encode(&self) -> io::Result<Bytes> {
+        Ok(Bytes::copy_from_slice(&self.0.encode()?))
+    }
+
+    /// The reverse of [`encode`](Self::encode).
+    pub fn decode(bytes: &[u8]) -> io::Result<Self> {
+        Image::decode(bytes).map(Self)
+    }
+
+    /// The copied state.
+    pub fn state(&self) -> &State {
+        &self.0.replica.state
+    }
+
+    /// Adds a machine as a new node, and writes the log and snapshots of a group in which it is alone. Blocks.
+    pub async fn bootstrap(
+        self,
+        directory: &Path,
+        description: &NodeDescription,
+        now: Timestamp,
+    ) -> io::Result<NodeId> {
+        let mut image = self.0;
+        let last = image.meta.last_log_id.ok_or(io::ErrorKind::InvalidData)?;
+        let elapsed = now.since(image.replica.now);
+        let first_id = skip_ahead(last, 0, elapsed);
+        let index = Generation(first_id.index());
+        image.replica.now = image.replica.now.max(now);
+        image.replica.state.supersede(index, elapsed);
+        let context = ApplyContext {
+            now: image.replica.now,
+            index,
+        };
+        let added = image.replica.state.add_restored_node(description, context);
+        let Outcome::Node(node) = added.map_err(io::Error::other)? else {
+            return Err(io::Error::other("the machine did not become a node"));
+        };
+
+        let identity = Identity::load(directory, node.0, &description.key, false);
+        let identity = identity.map_err(io::Error::other)?;
+        let member_node = MemberNode {
+            address: description.api.trim_start_matches("https://").to_owned(),
+            incarnation: identity.incarnation.clone(),
+        };
+        let membership = Membership::new(
+            vec![BTreeSet::from([node.0])],
+            BTreeMap::from([(node.0, member_node)]),
+        );
+        let lost = image
+            .meta
+            .last_membership
+            .nodes()
+            .map(|(member, _)| *member);
+        image.former.extend(lost);
+        image.meta = SnapshotMeta {
+            last_log_id: Some(first_id),
+            last_membership: StoredMembership::new(
+                Some(first_id),
+                membership.map_err(io::Error::other)?,
+            ),
+        };
+
+        let (files, bytes) = (
+            SnapshotFiles::open(directory.join(SNAPSHOT_DIRECTORY))?,
+            image.encode()?,
+        );
+        // Written twice, because there is no log that could bring an older snapshot up to date.
+        for name in [index.0 - 1, index.0] {
+            files.write(Generation(name), &bytes)?;
+        }
+        let mut log = open_log(directory, &LogMetrics::default()).map_err(io::Error::other)?;
+        log.purge(first_id).await?;
+        // Answered only when every earlier write to the log is on disk.
+        let vote = Vote::new_committed(first_id.committed_leader_id().term, node.0);
+        log.save_vote(&vote).await?;
+        identity.save(directory).map_err(io::Error::other)?;
+        Ok(node)
+    }
+}

@@ -1,0 +1,304 @@
+//! A machine: a disk, snapshots, and sometimes a process that runs the real store and Raft on them.
+
+use std::error::Error as _;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use common::time::Timestamp;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::Fatal;
+use openraft::storage::RaftLogStorage as _;
+use openraft::{RaftLogReader as _, SnapshotPolicy};
+use tokio::time::Instant;
+
+use crate::clock::Clock;
+use crate::log_store::{LogStore, SegmentLengths, Segments as _};
+use crate::metrics::LogMetrics;
+use crate::replica::Replica;
+use crate::simulation::disk::{Disk, Stop};
+use crate::simulation::network::{Connections, Network};
+use crate::simulation::runtime::{Process, advance};
+use crate::simulation::snapshots::SimulatedSnapshots;
+use crate::simulation::watched::CheckedMachine;
+use crate::simulation::witness::Checker;
+use crate::snapshot_files::SnapshotFiles;
+use crate::state_machine::StateMachine;
+use crate::types::TypeConfig;
+
+/// The real openraft, with a state machine that is being watched.
+pub(crate) type Raft = openraft::Raft<TypeConfig, CheckedMachine>;
+
+/// Entries between two snapshots: few, so that a short run makes many snapshots.
+const SNAPSHOT_EVERY: u64 = 60;
+/// The lengths of the log's segments: short, for the same reason.
+const LENGTHS: SegmentLengths = SegmentLengths {
+    first: 4_096,
+    others: 8_192,
+};
+/// The wall clock at the beginning of a run.
+const EPOCH_MS: i64 = 1_700_000_000_000;
+
+/// A machine, with or without a process.
+#[derive(Debug)]
+pub(crate) struct Machine {
+    pub(crate) id: u64,
+    pub(crate) disk: Disk,
+    pub(crate) snapshots: SimulatedSnapshots,
+    network: Arc<Network>,
+    /// How wrong its wall clock is.
+    wall_clock: Mutex<SimulatedClock>,
+    /// True once it has had a process.
+    had_log: AtomicBool,
+    /// How many milliseconds a flush takes at most.
+    flush: Arc<AtomicU64>,
+    running: Mutex<Option<Running>>,
+}
+
+/// How a wall clock differs from simulated time.
+#[derive(Clone, Copy, Debug)]
+struct SimulatedClock {
+    /// How many milliseconds it is ahead; negative if it is behind.
+    ahead: i64,
+    /// How many milliseconds it gains per second; negative if it loses some.
+    fast: i64,
+}
+
+/// A process.
+#[derive(Clone)]
+pub(crate) struct Running {
+    pub(crate) process: Process,
+    pub(crate) raft: Raft,
+    pub(crate) replica: Arc<Replica>,
+    /// Corrects the machine's wall clock, as in a real process.
+    clock: Arc<Mutex<Clock>>,
+}
+
+common::debug_fields!(Running);
+
+impl Machine {
+    /// A new machine that is connected, but has no process.
+    pub(crate) fn new(id: u64, network: &Arc<Network>) -> Arc<Self> {
+        let machine = Arc::new(Self {
+            id,
+            disk: Disk::new(Arc::clone(&network.random)),
+            snapshots: SimulatedSnapshots::default(),
+            had_log: AtomicBool::new(false),
+            wall_clock: Mutex::new(SimulatedClock {
+                ahead: network.random.within(0..2_000).cast_signed(),
+                fast: 0,
+            }),
+            flush: Arc::new(AtomicU64::new(1)),
+            network: Arc::clone(network),
+            running: Mutex::default(),
+        });
+        network.connect(Arc::clone(&machine));
+        machine
+    }
+
+    /// The process, while there is one.
+    pub(crate) fn running(&self) -> Option<Running> {
+        let slot = self.slot();
+        slot.as_ref()
+            .filter(|running| !running.process.is_dead())
+            .cloned()
+    }
+
+    /// The current time for a process on this machine: the wall clock, as far as it can be trusted.
+    pub(crate) fn now(&self, running: &Running) -> Timestamp {
+        let wall_clock = *self
+            .wall_clock
+            .lock()
+            .expect("the simulation has a single thread");
+        let elapsed = self.checker().now().cast_signed();
+        let wall_ms = EPOCH_MS + wall_clock.ahead + elapsed + elapsed * wall_clock.fast / 1_000;
+        let wall_ms = Timestamp(u64::try_from(wall_ms).unwrap_or_default());
+        let floor = running.replica.newest_time();
+        let mut clock = running
+            .clock
+            .lock()
+            .expect("the simulation has a single thread");
+        clock.read(Instant::now().into_std(), wall_ms, floor)
+    }
+
+    /// Moves the wall clock by `by` milliseconds, and lets it gain `fast` milliseconds per second from now on.
+    pub(crate) fn set_clock(&self, by: i64, fast: i64) {
+        self.checker().record(format_args!(
+            "{} moves its clock by {by} ms, which now gains {fast} ms per second",
+            self.id
+        ));
+        let mut wall_clock = self
+            .wall_clock
+            .lock()
+            .expect("the simulation has a single thread");
+        // The time that it has gained so far stays. Only the rate changes.
+        let elapsed = self.checker().now().cast_signed();
+        wall_clock.ahead += by + elapsed * (wall_clock.fast - fast) / 1_000;
+        wall_clock.fast = fast;
+    }
+
+    /// Sets how long a flush takes at most.
+    pub(crate) fn slow_down(&self, flush: Duration) {
+        let milliseconds = u64::try_from(flush.as_millis()).expect("a flush is short");
+        self.checker()
+            .record(format_args!("{} flushes in {milliseconds} ms", self.id));
+        self.flush.store(milliseconds, Ordering::Relaxed);
+    }
+
+    /// Starts a process, unless there is one. Returns true if it runs.
+    pub(crate) async fn start(self: &Arc<Self>) -> bool {
+        if self.running().is_some() {
+            return true;
+        }
+        let process = Process::default();
+        let booted = {
+            let (machine, process) = (Arc::clone(self), process.clone());
+            process
+                .clone()
+                .spawn(async move { machine.boot(&process).await })
+        };
+        match booted.await {
+            Ok(Ok(running)) => {
+                self.watch(&running);
+                *self.slot() = Some(running);
+                true
+            }
+            Ok(Err(reason)) => {
+                self.checker()
+                    .record(format_args!("{} does not start: {reason}", self.id));
+                process.kill();
+                false
+            }
+            // The power failed during the start, or the start panicked.
+            Err(error) => {
+                if error.is_panic() {
+                    self.checker()
+                        .violation(format_args!("{} panicked while it started", self.id));
+                }
+                process.kill();
+                false
+            }
+        }
+    }
+
+    async fn boot(&self, process: &Process) -> Result<Running, String> {
+        let metrics = LogMetrics::default();
+        let replica = Arc::new(Replica::default());
+        let disk = self.disk.open(process);
+        if !self.had_log.swap(true, Ordering::Relaxed) {
+            // In reality, the first segment is complete before the log has its name.
+            disk.allocate(1, LENGTHS.first)
+                .map_err(|error| error.to_string())?;
+        }
+        let (mut log, writer) = LogStore::simulated(disk, LENGTHS, &metrics).map_err(|error| {
+            let source = error.source().map(ToString::to_string);
+            format!("{error} ({})", source.unwrap_or_default())
+        })?;
+        let files = SnapshotFiles::simulated(self.snapshots.clone());
+        let machine =
+            StateMachine::open(files, Arc::clone(&replica)).map_err(|error| error.to_string())?;
+        let applied = machine.applied();
+        if log.purged().is_some_and(|purged| applied < Some(purged)) {
+            return Err("the log begins after the newest valid snapshot".to_owned());
+        }
+        let vote = log.read_vote().await.map_err(|error| error.to_string())?;
+        let state = log.get_log_state().await;
+        let last = state.map_err(|error| error.to_string())?.last_log_id;
+        let checker = Arc::clone(self.checker());
+        // A snapshot contains what the log before it contained.
+        checker.on_started(self.id, vote, last.max(applied));
+        checker.restored(self.id, applied.map(|applied| applied.index()), &replica);
+        let (flush, random) = (Arc::clone(&self.flush), Arc::clone(&self.network.random));
+        let rng = Arc::clone(&random);
+        let flushing = move || {
+            let max_delay = flush.load(Ordering::Relaxed);
+            advance(random.milliseconds(max_delay / 2..max_delay + 1))
+        };
+        process.spawn(writer.run_simulated(flushing, move || rng.chance(50)));
+        let config = openraft::Config {
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
+            max_in_snapshot_log_to_keep: SNAPSHOT_EVERY / 2,
+            ..super::super::config()
+        };
+        let config = config.validate().map_err(|error| error.to_string())?;
+        let connections = Connections {
+            from: self.id,
+            network: Arc::clone(&self.network),
+        };
+        let watched = CheckedMachine {
+            machine: self.id,
+            inner: machine,
+            replica: Arc::clone(&replica),
+            checker,
+        };
+        let raft = Raft::new(self.id, Arc::new(config), connections, log, watched)
+            .await
+            .map_err(|error| error.to_string())?;
+        Ok(Running {
+            process: process.clone(),
+            raft,
+            replica,
+            clock: Arc::default(),
+        })
+    }
+
+    /// Ends the process if its Raft has failed for good, as the real role does.
+    fn watch(&self, running: &Running) {
+        let mut metrics = running.raft.metrics();
+        let process = running.process.clone();
+        let (id, checker) = (self.id, Arc::clone(self.checker()));
+        running.process.spawn(async move {
+            loop {
+                let failed = metrics.borrow_and_update().running_state.clone().err();
+                if let Some(fatal) = failed {
+                    // Only a disk may cause this. Anything else is a bug.
+                    if matches!(fatal, Fatal::StorageError(_)) {
+                        checker.record(format_args!("{id} fails: {fatal}"));
+                    } else {
+                        checker.violation(format_args!("{id} fails: {fatal}"));
+                    }
+                    return process.kill();
+                }
+                if metrics.changed().await.is_err() {
+                    return process.kill();
+                }
+            }
+        });
+    }
+
+    /// Ends the process, or cuts the machine's power.
+    pub(crate) fn stop(&self, mode: Stop) {
+        self.checker()
+            .record(format_args!("{} stops: {mode:?}", self.id));
+        if let Some(running) = self.slot().take() {
+            running.process.kill();
+        }
+        self.disk.stop(mode);
+    }
+
+    /// Stops the process, like SIGSTOP.
+    pub(crate) fn pause(&self) {
+        self.checker().record(format_args!("{} pauses", self.id));
+        if let Some(running) = self.running() {
+            running.process.pause();
+        }
+    }
+
+    /// Continues the process, like SIGCONT.
+    pub(crate) fn resume(&self) {
+        self.checker().record(format_args!("{} resumes", self.id));
+        if let Some(running) = self.running() {
+            running.process.resume();
+        }
+    }
+
+    fn checker(&self) -> &Arc<Checker> {
+        &self.network.checker
+    }
+
+    fn slot(&self) -> MutexGuard<'_, Option<Running>> {
+        self.running
+            .lock()
+            .expect("the simulation has a single thread")
+    }
+}
