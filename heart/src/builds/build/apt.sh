@@ -1,6 +1,7 @@
 # Installs the Debian packages that the arguments name. Those with a question mark are skipped if they do not exist.
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
 mkdir -p /var/lib/apt/lists/partial /var/cache/apt/archives/partial /var/log/apt /run/lock
+# shellcheck disable=SC2174 # the parents get the usual mode
 mkdir -p -m 1777 /tmp /var/tmp
 ln -s /run /var/run
 

@@ -54,7 +54,7 @@ unset PM_LOGINS "${!PM_SECRET_@}"
 rewritten=/run/paasmaker/rewritten dockerfile=./$file
 if [ -d $rewritten ]; then
     dockerfile=$rewritten/Dockerfile
-    options+=(--build-context pm-here-documents=$rewritten)
+    options+=(--build-context "pm-here-documents=$rewritten")
     for ignored in "./$file".{container,docker}ignore; do
         if [ -f "$ignored" ]; then options+=(--ignorefile "$ignored"); fi
     done

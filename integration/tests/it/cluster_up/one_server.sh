@@ -15,6 +15,7 @@ risk_is_reported_until_accepted() {
     if grep 'pm node remove' out; then false; fi
     has_problems pm cluster status
     grep -q 'only on node 1, and has no backup' out
+    # shellcheck disable=SC2091 # runs the advised command
     $(grep -o 'pm cluster backup --accept-risk' out)
     pm cluster status | grep 'All is well'
     pm cluster backup --accept-risk no
@@ -47,6 +48,7 @@ damage_is_found_and_repaired() {
     grep -q '1 packages are missing or damaged' out
     if pm cluster backup --bucket --skip-services; then false; fi
     has_problems pm cluster status
+    # shellcheck disable=SC2091 # runs the advised command
     $(grep -o 'pm cluster backup --bucket' out)
     pm cluster backup --check lines
 

@@ -42,7 +42,7 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 ports = json.load(open("ports")) if os.path.exists("ports") else [0, 0]
-servers = [Server(("127.0.0.1", port), handler) for port, handler in zip(ports, [Syslog, Http])]
+servers = [Server(("127.0.0.1", port), handler) for port, handler in zip(ports, [Syslog, Http], strict=True)]
 for server in servers:
     server.socket = tls.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever).start()

@@ -3,6 +3,7 @@ set -euo pipefail
 programs=$(ls -d /usr/lib/postgresql/* | head -n 1)
 files=("$programs"/bin/{postgres,initdb,pg_ctl,psql} "$programs"/lib/{plpgsql,dict_snowball}.so)
 mkdir root
+# shellcheck disable=SC2046 # each library is a word
 cp -L --parents "${files[@]}" $(ldd "${files[@]}" | grep -o '/[^ ]* (' | cut -d ' ' -f 1 | sort -u) /bin/busybox root
 cp -rL --parents "${programs/lib/share}"/{*.*,extension/plpgsql*,timezonesets,tsearch_data} /usr/share/zoneinfo/UTC root
 cat >root/start <<END

@@ -7,7 +7,7 @@ handle() {
     case $(cat ../store) in
     postgres) PGCONNECT_TIMEOUT=3 "$(ls /usr/lib/postgresql/*/bin/psql | head -n 1)" "$DATABASE_URL" -qAtc "$sql" ;;
     # A checkpoint changes several files that must fit together.
-    volume) /usr/lib/postgresql/*/bin/psql -h 127.0.0.1 -d postgres -v ON_ERROR_STOP=1 -qAt -c "$sql" -c CHECKPOINT ;;
+    volume) command /usr/lib/postgresql/*/bin/psql -h 127.0.0.1 -d postgres -v ON_ERROR_STOP=1 -qAt -c "$sql" -c CHECKPOINT ;;
     mysql) MYSQL_PWD=$SECRET mariadb --connect-timeout=3 -h "$SERVER" -P "$SERVER_AT" -u "$ACCOUNT" -Ne "$sql" "${DATABASE_URL##*/}" ;;
     redis)
         if [ -n "$number" ]; then set -- rpush numbers "$number"; else set -- lrange numbers 0 -1; fi
