@@ -20,6 +20,8 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
+      # The runner owns the checkout, but the container runs as root.
+      - run: git config --global --add safe.directory "$PWD"
       - run: scripts/install-test-tools --soak
       # Without `CI`, tests that this runner cannot run are counted instead of failing.
       - run: env -u CI ${{ matrix.command }}
