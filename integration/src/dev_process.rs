@@ -427,7 +427,7 @@ impl DevProcess {
 }
 
 /// Sends a signal to a process.
-fn send(pid: u32, signal: Signal) -> Result<()> {
+pub(crate) fn send(pid: u32, signal: Signal) -> Result<()> {
     let pid = i32::try_from(pid).context("a process id fits")?;
     kill(Pid::from_raw(pid), signal).context("sending a signal")
 }

@@ -29,6 +29,14 @@ pub fn pm_program() -> Result<PathBuf> {
     Ok(program)
 }
 
+/// A command that runs its arguments, and interrupts them when the test's thread ends. After a skip, no destructor
+/// would stop them.
+pub(crate) fn ending_with_test() -> std::process::Command {
+    let mut command = std::process::Command::new("setpriv");
+    command.args(["--pdeathsig", "INT"]);
+    command
+}
+
 /// The result of a `pm` command.
 #[derive(Clone, Debug)]
 pub struct PmOutput {

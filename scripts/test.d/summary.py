@@ -1,4 +1,4 @@
-"""Prints the results in nextest's JUnit report, which counts skipped, retried and left-out tests as passed."""
+"""Prints the results in nextest's JUnit report, which counts skipped and retried tests as passed."""
 
 import re
 import sys
@@ -9,8 +9,6 @@ from xml.etree import ElementTree
 
 # The line that `testing::Need::skip` prints.
 SKIP = re.compile(r"^SKIPPED: needs (.+)$", re.MULTILINE)
-# The line that `before-deadline` prints.
-LEFT_OUT = "LEFT OUT: "
 # An error or a panic, without its backtrace.
 REASON = re.compile(r"^(?:Error: |thread .* panicked)(?s:.*?)(?=^[Ss]tack backtrace:|\Z)", re.MULTILINE)
 # The logs of CI are often cut, so the summary repeats the start and the end of each error: its context and its cause.
@@ -30,7 +28,6 @@ def reason(errors: str) -> list[str]:
 class Results:
     """The tests that were started, and what happened to them."""
 
-    names: set[str] = field(default_factory=set)
     passed: int = 0
     failed: list[str] = field(default_factory=list)
     skipped: Counter[str] = field(default_factory=Counter)
@@ -41,9 +38,6 @@ class Results:
         results = cls()
         for case in ElementTree.parse(report).iter("testcase"):
             errors = case.findtext("system-err", "")
-            if errors.startswith(LEFT_OUT):
-                continue
-            results.names.add(case.attrib["name"])
             name = f"{case.get('classname')} {case.get('name')}"
             if case.findall("failure") or case.findall("error"):
                 results.failed.append("\n      ".join([name, *reason(errors)]))
@@ -54,13 +48,6 @@ class Results:
             for attempt in case.findall("flakyFailure") + case.findall("flakyError"):
                 results.retried.append(f"{name}: {attempt.get('message') or attempt.get('type')}")
         return results
-
-    def add(self, other: "Results") -> None:
-        self.names |= other.names
-        self.passed += other.passed
-        self.failed += other.failed
-        self.skipped += other.skipped
-        self.retried += other.retried
 
     def print(self) -> None:
         skips = [f"{count:3}  {need}" for need, count in self.skipped.most_common()]

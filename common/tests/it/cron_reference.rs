@@ -43,37 +43,6 @@ const NO_ZONES: i32 = 77;
 
 const MINUTE_MS: u64 = 60_000;
 
-#[test]
-fn ten_years_of_slots_match_the_reference() {
-    let expressions = expressions();
-    let mut queries = String::new();
-    for zone in ZONES {
-        for expression in &expressions {
-            writeln!(queries, "{zone}|{expression}").unwrap();
-        }
-    }
-
-    let output = run_reference(&queries);
-    if output.status.code() == Some(NO_ZONES) {
-        need::TIME_ZONES.skip();
-    }
-    assert!(output.status.success(), "{}", output.status);
-    let answers = String::from_utf8(output.stdout).unwrap();
-
-    let mut compared = 0;
-    assert_eq!(answers.lines().count(), queries.lines().count());
-    for (query, answer) in queries.lines().zip(answers.lines()) {
-        let (zone, expression) = query.split_once('|').unwrap();
-        let zone = Zone::parse(zone).unwrap();
-        let schedule = Schedule::parse(expression).unwrap();
-        for window in answer.split(';') {
-            compared += compare(query, &schedule, &zone, window);
-        }
-    }
-    assert!(compared > 100_000, "only {compared} slots were compared");
-    println!("compared {compared} slots");
-}
-
 /// The same expressions every time.
 fn expressions() -> Vec<String> {
     let mut runner = TestRunner::deterministic();
@@ -147,4 +116,39 @@ fn compare(query: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize
         );
     }
     expected.len()
+}
+
+mod gate {
+    use super::*;
+
+    #[test]
+    fn ten_years_of_slots_match_the_reference() {
+        let expressions = expressions();
+        let mut queries = String::new();
+        for zone in ZONES {
+            for expression in &expressions {
+                writeln!(queries, "{zone}|{expression}").unwrap();
+            }
+        }
+
+        let output = run_reference(&queries);
+        if output.status.code() == Some(NO_ZONES) {
+            need::TIME_ZONES.skip();
+        }
+        assert!(output.status.success(), "{}", output.status);
+        let answers = String::from_utf8(output.stdout).unwrap();
+
+        let mut compared = 0;
+        assert_eq!(answers.lines().count(), queries.lines().count());
+        for (query, answer) in queries.lines().zip(answers.lines()) {
+            let (zone, expression) = query.split_once('|').unwrap();
+            let zone = Zone::parse(zone).unwrap();
+            let schedule = Schedule::parse(expression).unwrap();
+            for window in answer.split(';') {
+                compared += compare(query, &schedule, &zone, window);
+            }
+        }
+        assert!(compared > 100_000, "only {compared} slots were compared");
+        println!("compared {compared} slots");
+    }
 }

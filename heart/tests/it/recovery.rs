@@ -171,58 +171,6 @@ async fn unrelated_process_with_the_same_pid_is_neither_adopted_nor_signalled() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heart_that_dies_at_any_step_ends_with_exactly_one_process() {
-    for point in crash_point::ALL {
-        let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
-        let mut node = Node::new().await;
-        let mut server = node.server(1);
-        server.startup = vec![script(&["echo startup"])];
-        if is_teardown {
-            node.start_process(None);
-            node.pacemaker.assign_instances(vec![server.clone()]);
-            node.wait_for_state(1, InstanceState::Running).await;
-            node.kill();
-            node.pacemaker.assign_instances(Vec::new());
-        } else {
-            node.pacemaker.assign_instances(vec![server.clone()]);
-        }
-
-        node.start_process(Some(point));
-        let name = format!("the crash at {point:?}");
-        while !node.has_exited() {
-            tokio::task::yield_now().await;
-        }
-        node.pacemaker.memory().report = HeartReport::default();
-        node.start_process(None);
-
-        if is_teardown {
-            let removed = || {
-                let has_reported = node.pacemaker.memory().report.incarnation != 0;
-                let is_gone = !node.instance_directory(1).exists();
-                (has_reported && is_gone).then_some(())
-            };
-            eventually(&name, removed, String::new).await;
-            node.wait_removed(1).await;
-        } else {
-            let running = node.wait_for_state(1, InstanceState::Running).await;
-            assert_eq!(
-                processes_in(&node.instance_directory(1).join("code")),
-                [running.pid.unwrap()],
-                "{name}"
-            );
-            assert_eq!(
-                http_get(running.port.unwrap()),
-                Some(running.pid.unwrap().to_string())
-            );
-            assert!(!node.instance_directory(1).join("code.partial").exists());
-        }
-        let partial = fs::read_dir(node.data().join("packages/partial")).unwrap();
-        assert_eq!(partial.count(), 0, "{name}");
-        node.kill();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn heart_without_an_assignment_keeps_its_processes_until_it_gets_one() {
     let mut node = Node::started().await;
     let command = "exec sleep 1000";
@@ -468,4 +416,60 @@ async fn moved_data_directory_is_used_only_in_its_new_place() {
         assert_eq!((again.restarts, again.failure), (0, None));
     }
     assert!(!old.exists());
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_heart_that_dies_at_any_step_ends_with_exactly_one_process() {
+        for point in crash_point::ALL {
+            let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
+            let mut node = Node::new().await;
+            let mut server = node.server(1);
+            server.startup = vec![script(&["echo startup"])];
+            if is_teardown {
+                node.start_process(None);
+                node.pacemaker.assign_instances(vec![server.clone()]);
+                node.wait_for_state(1, InstanceState::Running).await;
+                node.kill();
+                node.pacemaker.assign_instances(Vec::new());
+            } else {
+                node.pacemaker.assign_instances(vec![server.clone()]);
+            }
+
+            node.start_process(Some(point));
+            let name = format!("the crash at {point:?}");
+            while !node.has_exited() {
+                tokio::task::yield_now().await;
+            }
+            node.pacemaker.memory().report = HeartReport::default();
+            node.start_process(None);
+
+            if is_teardown {
+                let removed = || {
+                    let has_reported = node.pacemaker.memory().report.incarnation != 0;
+                    let is_gone = !node.instance_directory(1).exists();
+                    (has_reported && is_gone).then_some(())
+                };
+                eventually(&name, removed, String::new).await;
+                node.wait_removed(1).await;
+            } else {
+                let running = node.wait_for_state(1, InstanceState::Running).await;
+                assert_eq!(
+                    processes_in(&node.instance_directory(1).join("code")),
+                    [running.pid.unwrap()],
+                    "{name}"
+                );
+                assert_eq!(
+                    http_get(running.port.unwrap()),
+                    Some(running.pid.unwrap().to_string())
+                );
+                assert!(!node.instance_directory(1).join("code.partial").exists());
+            }
+            let partial = fs::read_dir(node.data().join("packages/partial")).unwrap();
+            assert_eq!(partial.count(), 0, "{name}");
+            node.kill();
+        }
+    }
 }

@@ -290,71 +290,76 @@ fn groups(path: &Path, heart: &str) -> usize {
         .sum()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step() {
-    drop(sandboxed_node().await);
-    for point in crash_point::ALL {
-        let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
-        let mut node = Node::new().await;
-        let mut worker = inputs(&node, 6, 1, "exec sleep 1000");
-        worker.startup = vec![script(&["echo startup"])];
-        if is_teardown {
+mod full {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn nothing_is_left_of_a_sandbox_whose_heart_or_shim_was_killed_at_any_step() {
+        drop(sandboxed_node().await);
+        for point in crash_point::ALL {
+            let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
+            let mut node = Node::new().await;
+            let mut worker = inputs(&node, 6, 1, "exec sleep 1000");
+            worker.startup = vec![script(&["echo startup"])];
+            if is_teardown {
+                node.start_process(None);
+                node.pacemaker.assign_instances(vec![worker.clone()]);
+                node.wait_for_state(1, InstanceState::Running).await;
+                node.kill();
+                node.pacemaker.assign_instances(Vec::new());
+            } else {
+                node.pacemaker.assign_instances(vec![worker]);
+            }
+
+            node.start_process(Some(point));
+            while !node.has_exited() {
+                tokio::task::yield_now().await;
+            }
+            node.pacemaker.memory().report = HeartReport::default();
             node.start_process(None);
-            node.pacemaker.assign_instances(vec![worker.clone()]);
-            node.wait_for_state(1, InstanceState::Running).await;
-            node.kill();
+            isolation(&node).await;
+            let directory = node.instance_directory(1);
+            if !is_teardown {
+                let running = node.wait_for_state(1, InstanceState::Running).await;
+                assert_eq!(
+                    sandbox_pids(&directory),
+                    BTreeSet::from([running.pid.unwrap()]),
+                    "{point:?}"
+                );
+                let shim = heart::process::shim::ProcessRecord::read(&directory.join("run"))
+                    .unwrap()
+                    .unwrap()
+                    .shim;
+                crate::recovery::kill(shim.pid);
+                let again = || {
+                    let found = node.pacemaker.instance(InstanceId(1))?;
+                    (found.state == InstanceState::Running && found.pid != running.pid)
+                        .then_some(found)
+                };
+                let again = eventually("it runs again", again, String::new).await;
+                assert_eq!(
+                    sandbox_pids(&directory),
+                    BTreeSet::from([again.pid.unwrap()]),
+                    "{point:?}"
+                );
+            }
+
             node.pacemaker.assign_instances(Vec::new());
-        } else {
-            node.pacemaker.assign_instances(vec![worker]);
-        }
-
-        node.start_process(Some(point));
-        while !node.has_exited() {
-            tokio::task::yield_now().await;
-        }
-        node.pacemaker.memory().report = HeartReport::default();
-        node.start_process(None);
-        isolation(&node).await;
-        let directory = node.instance_directory(1);
-        if !is_teardown {
-            let running = node.wait_for_state(1, InstanceState::Running).await;
-            assert_eq!(
-                sandbox_pids(&directory),
-                BTreeSet::from([running.pid.unwrap()]),
-                "{point:?}"
-            );
-            let shim = heart::process::shim::ProcessRecord::read(&directory.join("run"))
-                .unwrap()
-                .unwrap()
-                .shim;
-            crate::recovery::kill(shim.pid);
-            let again = || {
-                let found = node.pacemaker.instance(InstanceId(1))?;
-                (found.state == InstanceState::Running && found.pid != running.pid).then_some(found)
+            node.wait_removed(1).await;
+            let heart = fs::metadata(node.data()).unwrap();
+            let heart = format!("{}-{}", heart.dev(), heart.ino());
+            let leftovers = || {
+                (
+                    sandbox_pids(&directory).len(),
+                    groups(Path::new("/sys/fs/cgroup"), &heart),
+                )
             };
-            let again = eventually("it runs again", again, String::new).await;
-            assert_eq!(
-                sandbox_pids(&directory),
-                BTreeSet::from([again.pid.unwrap()]),
-                "{point:?}"
-            );
+            let clean = || (leftovers() == (0, 0)).then_some(());
+            eventually(&format!("after {point:?} nothing is left"), clean, || {
+                format!("{:?}", leftovers())
+            })
+            .await;
+            node.kill();
         }
-
-        node.pacemaker.assign_instances(Vec::new());
-        node.wait_removed(1).await;
-        let heart = fs::metadata(node.data()).unwrap();
-        let heart = format!("{}-{}", heart.dev(), heart.ino());
-        let leftovers = || {
-            (
-                sandbox_pids(&directory).len(),
-                groups(Path::new("/sys/fs/cgroup"), &heart),
-            )
-        };
-        let clean = || (leftovers() == (0, 0)).then_some(());
-        eventually(&format!("after {point:?} nothing is left"), clean, || {
-            format!("{:?}", leftovers())
-        })
-        .await;
-        node.kill();
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use tokio::process::Command;
 
-use crate::pm::pm_program;
+use crate::pm::{ending_with_test, pm_program};
 use crate::preloaded::{Fault, FaultLibrary};
 
 /// The options; the defaults suit most tests.
@@ -40,7 +40,13 @@ pub struct DevOptions {
 }
 
 /// Shell commands that run before `pm`, in a private mount namespace, to replace a file or a directory.
-const WITH_MOUNT: &str = r#"mount --bind "$0" "$1" && shift && exec "$@""#;
+const WITH_MOUNT: [&str; 5] = [
+    "unshare",
+    "--mount",
+    "sh",
+    "-c",
+    r#"mount --bind "$0" "$1" && shift && exec "$@""#,
+];
 
 impl DevOptions {
     /// The `pm` that runs all commands.
@@ -48,27 +54,21 @@ impl DevOptions {
         self.program.clone().map_or_else(pm_program, Ok)
     }
 
-    fn with_hosts(&self, directory: &Path) -> Result<Command> {
-        let file = directory.join("hosts");
-        let line = format!("127.0.0.1 localhost {}\n", self.hosts.join(" "));
-        fs::write(&file, line).context("writing a list of hostnames")?;
-        self.with_mount(&file, "/etc/hosts")
-    }
-
-    fn with_mount(&self, source: &Path, target: &str) -> Result<Command> {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", WITH_MOUNT]);
-        command.arg(source).arg(target).arg(self.program()?);
-        Ok(command)
-    }
-
     /// That program without arguments. Its home directory is in `directory`.
     pub(super) fn command(&self, directory: &Path) -> Result<Command> {
-        let mut command = match &self.postgres {
-            Some(programs) => self.with_mount(programs, "/usr/lib/postgresql")?,
-            None if self.hosts.is_empty() => Command::new(self.program()?),
-            None => self.with_hosts(directory)?,
-        };
+        let mut command = Command::from(ending_with_test());
+        if let Some(programs) = &self.postgres {
+            command
+                .args(WITH_MOUNT)
+                .arg(programs)
+                .arg("/usr/lib/postgresql");
+        } else if !self.hosts.is_empty() {
+            let file = directory.join("hosts");
+            let line = format!("127.0.0.1 localhost {}\n", self.hosts.join(" "));
+            fs::write(&file, line).context("writing a list of hostnames")?;
+            command.args(WITH_MOUNT).arg(file).arg("/etc/hosts");
+        }
+        command.arg(self.program()?);
         if self.program.is_some() {
             let home = directory.join("home");
             fs::create_dir_all(&home).context("making a home directory")?;

@@ -149,13 +149,6 @@ async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Resu
 }
 
 #[tokio::test]
-async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    deploy(&dev, &version("good")?).await?;
-    crash_is_rolled_back(dev).await
-}
-
-#[tokio::test]
 async fn automatic_rollback_of_a_protected_application_needs_no_approval() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &version("good")?).await?;
@@ -185,4 +178,15 @@ async fn crash_is_rolled_back(dev: DevProcess) -> Result<()> {
     );
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn release_that_crashes_after_deployment_is_rolled_back() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        deploy(&dev, &version("good")?).await?;
+        crash_is_rolled_back(dev).await
+    }
 }

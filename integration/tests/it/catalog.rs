@@ -48,28 +48,6 @@ async fn recipe_is_installed_written_to_restarted_updated_and_restored() -> Resu
     check_update("radicale").await
 }
 
-macro_rules! soak {
-    ($($test:ident: $recipe:literal),+) => {$(
-        #[tokio::test]
-        async fn $test() -> Result<()> {
-            require(&[need::ROOT, need::VENV, need::POSTGRES]);
-            check_update($recipe).await
-        }
-    )+};
-}
-
-soak!(
-    soak_released_bugsink: "bugsink",
-    soak_released_changedetection: "changedetection",
-    soak_released_gitea: "gitea",
-    soak_released_mediawiki: "mediawiki",
-    soak_released_node_red: "node-red",
-    soak_released_redmine: "redmine",
-    soak_released_synapse: "synapse",
-    soak_released_verdaccio: "verdaccio",
-    soak_released_wordpress: "wordpress"
-);
-
 /// A Gitea with a hole, whose page is a file of the manifest and a download.
 const OLD: &str = r#"manifest: {format: 1}
 recipe: {name: gitea, version: "1.25.5", reviewed: "2001-01-01", supported_until: "2001-02-03"}
@@ -79,78 +57,6 @@ application:
   files: {site/index.html: "it's $HOME"}
 instances: [{name: web, runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}}]
 "#;
-
-/// X1
-#[tokio::test]
-async fn failed_checksum_ended_support_and_a_hole_are_reported() -> Result<()> {
-    let (dev, receivers) = (
-        DevProcess::start().await?,
-        Receivers::start("127.0.0.1").await?,
-    );
-    receivers
-        .add(&dev.config_home(), "/hook", &["webhook"])
-        .await?
-        .success()?;
-    let address = testing::reserved_address();
-    let mut server = Command::new("python3");
-    server.args([
-        "-m",
-        "http.server",
-        "-b",
-        "127.0.0.1",
-        &address.port().to_string(),
-        "-d",
-        &write(&dev, "files", &[("a", "fetched")])?,
-    ]);
-    let _server = server.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
-    eventually("it listens", || async {
-        tokio::net::TcpStream::connect(address).await.ok()
-    })
-    .await?;
-    let install = async |content: &str| {
-        let text = OLD
-            .replace("URL", &format!("http://{address}/a"))
-            .replace("SUM", Digest::of(content.as_bytes()).as_str());
-        dev.pm(&[
-            "install",
-            "gitea",
-            "--catalog",
-            &write(&dev, "catalog", &[("old.yml", &text)])?,
-        ])
-        .await
-    };
-
-    let refused = install("other").await?.failure()?.stderr;
-    let installed = install("fetched").await?.success()?.stderr;
-
-    assert!(refused.contains("does not have the checksum"), "{refused}");
-    for (path, text) in [("/", "it's $HOME"), ("/a%20b.txt", "fetched")] {
-        assert_eq!(
-            dev.get(&DevProcess::host("gitea"), path).await?.text(),
-            text
-        );
-    }
-    let catalog = dev.directory().join("catalog").display().to_string();
-    let checked = dev
-        .pm(&["install", "--check", "--catalog", &catalog])
-        .await?;
-    assert_eq!(checked.code, Some(3));
-    for output in [installed, pm(&dev, "status").await?, checked.stdout] {
-        assert!(
-            output.contains("no security fixes since 2001-02-03")
-                && output.contains("CVE-2026-59774"),
-            "{output}"
-        );
-    }
-    let status = dev.pm(&["cluster", "status"]).await?.stdout;
-    assert!(
-        status.contains("Run `pm install gitea --update --name gitea`"),
-        "{status}"
-    );
-    receivers.wait_for("/hook", "CVE-2026-59774").await?;
-    dev.mark_passed();
-    Ok(())
-}
 
 /// Serves a template, of which the release commands keep a copy.
 const TEMPLATES: &str = r#"manifest: {format: 1}
@@ -215,59 +121,161 @@ instances:
 services: [{name: db, plugin: paasmaker.service.postgres}]
 "#;
 
-#[tokio::test]
-async fn failed_update_goes_back_with_its_database_and_files() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
-    let install = async |version: &str, flags: &[&str]| {
-        let catalog = write(
-            &dev,
-            "catalog",
-            &[("notes.yml", &NOTES.replace("VERSION", version))],
-        )?;
-        dev.pm(&[&["install", "notes", "--catalog", &catalog], flags].concat())
-            .await
-    };
-    let page =
-        async |path: &str| Some(dev.get(&DevProcess::host("notes"), path).await.ok()?.text());
-    install("1", &[]).await?.success()?;
+mod gate {
+    use super::*;
 
-    let failed = install("2", &["--update"]).await?.failure()?;
-
-    assert!(
-        failed.stderr.contains("goes back to set 1"),
-        "{}",
-        failed.stderr
-    );
-    eventually("the old data is served", || async {
-        page("/").await.filter(|text| text == "1 8\n")
-    })
-    .await?;
-    install("3", &["--update"]).await?.success()?;
-    assert_eq!(page("/").await.as_deref(), Some("1 8\n3 8\n"));
-    let keys = page("/keys").await.context("it has keys")?;
-    assert_eq!(keys.lines().next(), keys.lines().last());
-    let query = "psql -Atc 'select n from releases' $DATABASE_URL";
-    assert_eq!(
-        dev.pm(&["run", "notes", "--", "sh", "-c", query])
+    /// X1
+    #[tokio::test]
+    async fn failed_checksum_ended_support_and_a_hole_are_reported() -> Result<()> {
+        let (dev, receivers) = (
+            DevProcess::start().await?,
+            Receivers::start("127.0.0.1").await?,
+        );
+        receivers
+            .add(&dev.config_home(), "/hook", &["webhook"])
             .await?
-            .success()?
-            .stdout,
-        "1\n3\n"
-    );
-    let again = install("3", &["--update"]).await?.success()?;
-    assert!(again.stdout.contains("is up to date"), "{}", again.stdout);
-    let older = install("1", &["--update"]).await?.failure()?;
-    assert!(older.stderr.contains("has the older 1"), "{}", older.stderr);
-    for line in [
-        "stop notes",
-        "service restore notes --all=2 --yes",
-        "rollback notes",
-        "start notes",
-    ] {
-        pm(&dev, line).await?;
+            .success()?;
+        let address = testing::reserved_address();
+        let mut server = Command::new("python3");
+        server.args([
+            "-m",
+            "http.server",
+            "-b",
+            "127.0.0.1",
+            &address.port().to_string(),
+            "-d",
+            &write(&dev, "files", &[("a", "fetched")])?,
+        ]);
+        let _server = server.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
+        eventually("it listens", || async {
+            tokio::net::TcpStream::connect(address).await.ok()
+        })
+        .await?;
+        let install = async |content: &str| {
+            let text = OLD
+                .replace("URL", &format!("http://{address}/a"))
+                .replace("SUM", Digest::of(content.as_bytes()).as_str());
+            dev.pm(&[
+                "install",
+                "gitea",
+                "--catalog",
+                &write(&dev, "catalog", &[("old.yml", &text)])?,
+            ])
+            .await
+        };
+
+        let refused = install("other").await?.failure()?.stderr;
+        let installed = install("fetched").await?.success()?.stderr;
+
+        assert!(refused.contains("does not have the checksum"), "{refused}");
+        for (path, text) in [("/", "it's $HOME"), ("/a%20b.txt", "fetched")] {
+            assert_eq!(
+                dev.get(&DevProcess::host("gitea"), path).await?.text(),
+                text
+            );
+        }
+        let catalog = dev.directory().join("catalog").display().to_string();
+        let checked = dev
+            .pm(&["install", "--check", "--catalog", &catalog])
+            .await?;
+        assert_eq!(checked.code, Some(3));
+        for output in [installed, pm(&dev, "status").await?, checked.stdout] {
+            assert!(
+                output.contains("no security fixes since 2001-02-03")
+                    && output.contains("CVE-2026-59774"),
+                "{output}"
+            );
+        }
+        let status = dev.pm(&["cluster", "status"]).await?.stdout;
+        assert!(
+            status.contains("Run `pm install gitea --update --name gitea`"),
+            "{status}"
+        );
+        receivers.wait_for("/hook", "CVE-2026-59774").await?;
+        dev.mark_passed();
+        Ok(())
     }
-    assert_eq!(page("/").await.as_deref(), Some("1 8\n"));
-    dev.mark_passed();
-    Ok(())
+
+    #[tokio::test]
+    async fn failed_update_goes_back_with_its_database_and_files() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let dev = DevProcess::start().await?;
+        let install = async |version: &str, flags: &[&str]| {
+            let catalog = write(
+                &dev,
+                "catalog",
+                &[("notes.yml", &NOTES.replace("VERSION", version))],
+            )?;
+            dev.pm(&[&["install", "notes", "--catalog", &catalog], flags].concat())
+                .await
+        };
+        let page =
+            async |path: &str| Some(dev.get(&DevProcess::host("notes"), path).await.ok()?.text());
+        install("1", &[]).await?.success()?;
+
+        let failed = install("2", &["--update"]).await?.failure()?;
+
+        assert!(
+            failed.stderr.contains("goes back to set 1"),
+            "{}",
+            failed.stderr
+        );
+        eventually("the old data is served", || async {
+            page("/").await.filter(|text| text == "1 8\n")
+        })
+        .await?;
+        install("3", &["--update"]).await?.success()?;
+        assert_eq!(page("/").await.as_deref(), Some("1 8\n3 8\n"));
+        let keys = page("/keys").await.context("it has keys")?;
+        assert_eq!(keys.lines().next(), keys.lines().last());
+        let query = "psql -Atc 'select n from releases' $DATABASE_URL";
+        assert_eq!(
+            dev.pm(&["run", "notes", "--", "sh", "-c", query])
+                .await?
+                .success()?
+                .stdout,
+            "1\n3\n"
+        );
+        let again = install("3", &["--update"]).await?.success()?;
+        assert!(again.stdout.contains("is up to date"), "{}", again.stdout);
+        let older = install("1", &["--update"]).await?.failure()?;
+        assert!(older.stderr.contains("has the older 1"), "{}", older.stderr);
+        for line in [
+            "stop notes",
+            "service restore notes --all=2 --yes",
+            "rollback notes",
+            "start notes",
+        ] {
+            pm(&dev, line).await?;
+        }
+        assert_eq!(page("/").await.as_deref(), Some("1 8\n"));
+        dev.mark_passed();
+        Ok(())
+    }
+}
+
+mod soak {
+    use super::*;
+
+    macro_rules! updates {
+        ($($test:ident: $recipe:literal),+) => {$(
+            #[tokio::test]
+            async fn $test() -> Result<()> {
+                require(&[need::ROOT, need::VENV, need::POSTGRES]);
+                check_update($recipe).await
+            }
+        )+};
+    }
+
+    updates!(
+        released_bugsink: "bugsink",
+        released_changedetection: "changedetection",
+        released_gitea: "gitea",
+        released_mediawiki: "mediawiki",
+        released_node_red: "node-red",
+        released_redmine: "redmine",
+        released_synapse: "synapse",
+        released_verdaccio: "verdaccio",
+        released_wordpress: "wordpress"
+    );
 }

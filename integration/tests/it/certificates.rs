@@ -44,56 +44,6 @@ async fn until(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
 }
 
 #[tokio::test]
-async fn domains_get_trusted_certificates_that_are_renewed_before_expiry() -> Result<()> {
-    let hosts = vec![SHOP.to_owned(), "any.shops.example.test".to_owned()];
-    require(&[need::ROOT, need::PEBBLE, need::CHROMIUM, need::CERTUTIL]);
-    let hello = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello");
-    let options = DevOptions {
-        https: true,
-        hosts,
-        deploy: Some(hello),
-        ..DevOptions::default()
-    };
-    let cluster = DevProcess::start_with(options).await?;
-    let authority = Authority::start(&cluster, LIFE_SECONDS).await?;
-    eventually("the sample is there", || async {
-        cluster.application("hello").await.ok()
-    })
-    .await?;
-    // First, or the cluster itself would sign what is added.
-    authority.is_used_by(&cluster).await?;
-    for domain in [SHOP, ANY] {
-        let added = cluster.pm(&["domain", "add", "hello", domain]).await?;
-        added.success()?;
-    }
-    for name in [SHOP, ANY] {
-        let is_issued = || async { until(&cluster, name).await.ok().flatten() };
-        eventually("a domain has a certificate", is_issued).await?;
-    }
-
-    let https = cluster.https()?;
-    let client = client(&authority.root().await?, https)?;
-    let url = |name: &str| Url::parse(&format!("https://{name}:{}/", https.port()));
-    let page = client.get(url("one.shops.example.test")?).send().await?;
-    ensure!(page.status() == 200, "{page:?}");
-    browser::opens(&authority.root().await?, url(SHOP)?, "Hello.").await?;
-
-    let first = until(&cluster, SHOP).await?.context("it has one")?;
-    let load = Visitors::start(client, url(SHOP)?);
-    let is_renewed = || async {
-        let now = until(&cluster, SHOP).await.ok()??;
-        (now > first).then_some(())
-    };
-    eventually("the certificate is renewed", is_renewed).await?;
-    let so_far = load.answered();
-    let progresses = || async { (load.answered() > so_far + 20).then_some(()) };
-    eventually("visitors are served with the new one", progresses).await?;
-    load.stop().await?;
-    cluster.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn acme_client_follows_redirects_and_renewal_and_retry_hints() -> Result<()> {
     const LIMITED: &str = "limited.example.test";
     require(&[need::ROOT, need::PEBBLE]);
@@ -172,5 +122,59 @@ impl Visitors {
     async fn stop(self) -> Result<()> {
         self.stop.cancel();
         self.visiting.await?
+    }
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn domains_get_trusted_certificates_that_are_renewed_before_expiry() -> Result<()> {
+        let hosts = vec![SHOP.to_owned(), "any.shops.example.test".to_owned()];
+        require(&[need::ROOT, need::PEBBLE, need::CHROMIUM, need::CERTUTIL]);
+        let hello = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello");
+        let options = DevOptions {
+            https: true,
+            hosts,
+            deploy: Some(hello),
+            ..DevOptions::default()
+        };
+        let cluster = DevProcess::start_with(options).await?;
+        let authority = Authority::start(&cluster, LIFE_SECONDS).await?;
+        eventually("the sample is there", || async {
+            cluster.application("hello").await.ok()
+        })
+        .await?;
+        // First, or the cluster itself would sign what is added.
+        authority.is_used_by(&cluster).await?;
+        for domain in [SHOP, ANY] {
+            let added = cluster.pm(&["domain", "add", "hello", domain]).await?;
+            added.success()?;
+        }
+        for name in [SHOP, ANY] {
+            let is_issued = || async { until(&cluster, name).await.ok().flatten() };
+            eventually("a domain has a certificate", is_issued).await?;
+        }
+
+        let https = cluster.https()?;
+        let client = client(&authority.root().await?, https)?;
+        let url = |name: &str| Url::parse(&format!("https://{name}:{}/", https.port()));
+        let page = client.get(url("one.shops.example.test")?).send().await?;
+        ensure!(page.status() == 200, "{page:?}");
+        browser::opens(&authority.root().await?, url(SHOP)?, "Hello.").await?;
+
+        let first = until(&cluster, SHOP).await?.context("it has one")?;
+        let load = Visitors::start(client, url(SHOP)?);
+        let is_renewed = || async {
+            let now = until(&cluster, SHOP).await.ok()??;
+            (now > first).then_some(())
+        };
+        eventually("the certificate is renewed", is_renewed).await?;
+        let so_far = load.answered();
+        let progresses = || async { (load.answered() > so_far + 20).then_some(()) };
+        eventually("visitors are served with the new one", progresses).await?;
+        load.stop().await?;
+        cluster.mark_passed();
+        Ok(())
     }
 }

@@ -75,61 +75,6 @@ async fn status(servers: &Servers) -> Result<ClusterStatus> {
         .json()
 }
 
-#[tokio::test]
-async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Result<()> {
-    let servers = Servers::boot(1).await?;
-    let generated = format!("web.hello.default.{}", servers.hostname(1));
-
-    let started = Instant::now();
-    let output = servers.run("pm up --minimal one").await?;
-    servers.run(&format!("pm deploy {HELLO}")).await?;
-    servers.serves(1, (&generated, "/"), "Hello").await?;
-    println!(
-        "from nothing to the first response: {:?}\n{output}",
-        started.elapsed()
-    );
-    let console = format!("Console  https://paasmaker.{}/", servers.hostname(1));
-    ensure_contains(
-        &output,
-        &[
-            &console,
-            "`pm runtime add network`",
-            "HTTP     works",
-            "HTTPS    works, but browsers warn",
-        ],
-    )?;
-
-    let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
-    let before = servers.run(state).await?;
-    let again = servers.run("pm up --minimal one").await?;
-    ensure!(!again.contains("one: "), "{again}");
-    ensure!(servers.run(state).await? == before);
-    ensure_contains(
-        &servers
-            .run("ssh one 'pm up --minimal && pm status'")
-            .await?,
-        &["hello"],
-    )?;
-
-    servers
-        .run("pm user invite laura --role viewer; pm user key add key.pub --user laura")
-        .await?;
-    ensure_contains(&servers.run("ssh -p 2222 pm@one status").await?, &["hello"])?;
-
-    let load = Load::start(servers.port(1, 80), &generated, 2);
-    load.wait_for(10).await?;
-    servers.run("pm cluster hostname apps.example.test").await?;
-    servers
-        .serves(1, ("web.hello.default.apps.example.test", "/"), "Hello")
-        .await?;
-    for hostname in ["apps.example.test", &servers.hostname(1)] {
-        servers
-            .serves(1, (&format!("paasmaker.{hostname}"), "/readyz"), "ready")
-            .await?;
-    }
-    load.stop().await.all_answered()
-}
-
 /// S6, S8
 #[tokio::test]
 async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_trace() -> Result<()>
@@ -141,82 +86,6 @@ async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_t
     let steps = "install_over_a_bad_connection needed_node_is_refused drained_node_is_uninstalled \
                  data_stays_and_comes_back older_server_keeps_what_is_unknown";
     servers.run_steps("uninstall.sh", ":", steps).await
-}
-
-#[tokio::test]
-async fn soak_interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
-    let servers = Servers::boot(3).await?;
-    close_firewall(&servers, "one", "22").await?;
-    close_firewall(&servers, "two", "22, 4250").await?;
-    let nginx = format!(
-        "ip netns exec {} nginx -e stderr -c $PWD/nginx.conf",
-        servers.network.namespace(3)
-    );
-    let configure = |server: &str| {
-        let text = format!(
-            "pid {}/nginx.pid; events {{}} http {{ access_log off; {server}\n}}",
-            servers.directory().display()
-        );
-        fs::write(servers.directory().join("nginx.conf"), text)
-    };
-    configure("server { listen 80; }")?;
-    servers.run(&format!("{nginx} >/dev/null 2>&1")).await?;
-
-    // Each run is killed, with its `ssh`, as soon as it has begun a step.
-    for step in ["uploading", "creating"] {
-        let line = format!(
-            "setsid pm up --minimal one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; rm log"
-        );
-        servers.run(&line).await?;
-    }
-    for blocked in ["one", "one", "two"] {
-        let error = servers
-            .try_run("pm up --minimal one two three")
-            .await?
-            .failure()?
-            .stderr;
-        ensure_contains(&error, &["A firewall", blocked])?;
-        let (_, remainder) = error
-            .split_once(&format!(" {blocked}. Open"))
-            .context(error.clone())?;
-        open_firewall(
-            &servers,
-            blocked,
-            remainder.split("A firewall").next().unwrap_or_default(),
-        )
-        .await?;
-    }
-    let output = servers.run("pm up --minimal one two three").await?;
-
-    let members = status(&servers).await?.members;
-    ensure!(
-        members
-            .iter()
-            .filter(|one| one.part == MemberPart::Voter)
-            .count()
-            == 3,
-        "{members:?}"
-    );
-    ensure_contains(
-        &output,
-        &[
-            "two is behind a firewall that blocks visitors",
-            "three uses port 4253",
-        ],
-    )?;
-    open_firewall(&servers, "two", &output).await?;
-    let server = output.lines().skip_while(|line| line.trim() != "server {");
-    let server: Vec<&str> = server.take_while(|line| line.starts_with("    ")).collect();
-    configure(&server.join("\n"))?;
-    servers
-        .run(&format!("{nginx} -s reload; pm deploy {HELLO}"))
-        .await?;
-    let host = format!("web.hello.default.{}", servers.hostname(1));
-    for machine in 1..=3 {
-        servers.serves(machine, (&host, "/"), "Hello").await?;
-    }
-    ensure_contains(&output, &["Visitors survive the loss of a server only if"])?;
-    first_server_is_forgotten(&servers).await
 }
 
 /// After its death, commands neither wait for the first server nor print its address.
@@ -274,11 +143,6 @@ async fn run_under(
 }
 
 #[tokio::test]
-async fn the_fifth_release_is_upgraded_without_losing_a_request() -> Result<()> {
-    upgrade_from(Released::FIFTH).await
-}
-
-#[tokio::test]
 async fn the_fourth_release_is_upgraded_without_losing_a_request() -> Result<()> {
     upgrade_from(Released::FOURTH).await
 }
@@ -286,11 +150,6 @@ async fn the_fourth_release_is_upgraded_without_losing_a_request() -> Result<()>
 #[tokio::test]
 async fn the_third_release_is_upgraded_without_losing_a_request() -> Result<()> {
     upgrade_from(Released::THIRD).await
-}
-
-#[tokio::test]
-async fn soak_the_second_release_is_upgraded_without_losing_a_request() -> Result<()> {
-    upgrade_from(Released::SECOND).await
 }
 
 async fn upgrade_from(release: Released) -> Result<()> {
@@ -367,54 +226,6 @@ async fn upgrade_from(release: Released) -> Result<()> {
     ensure!(status(&servers).await?.members.len() == 3);
     servers
         .serves(4, ("web.hello.default.example.test", "/"), "Hello")
-        .await
-}
-
-#[tokio::test]
-async fn soak_upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_revert() -> Result<()>
-{
-    let servers = Servers::boot(2).await?;
-    servers
-        .run(&format!(
-            "pm up --minimal one two; pm deploy {HELLO}; echo newer >>bin/pm"
-        ))
-        .await?;
-    let state = "ssh one sha256sum /usr/local/bin/pm";
-    let before = servers.run(state).await?;
-    // Stands for a new program that does not work on this machine.
-    let refusal =
-        r"[Service]\nExecStartPre=sh -c \x22! tail -c 6 /usr/local/bin/pm | grep -q newer\x22\n";
-    let units = "/etc/systemd/system/paasmaker.service.d";
-    servers
-        .run(&format!(
-            "printf '{refusal}' | ssh two 'mkdir -p {units}; cat >{units}/refusal.conf'"
-        ))
-        .await?;
-
-    let error = servers
-        .try_run("pm cluster upgrade")
-        .await?
-        .failure()?
-        .stderr;
-
-    ensure!(
-        servers.run(state).await? == before,
-        "the leader was changed"
-    );
-    let (_, rollback) = error
-        .split_once("on two, as root: ")
-        .context(error.clone())?;
-    fs::write(
-        servers.directory().join("back"),
-        rollback.lines().next().unwrap_or_default(),
-    )?;
-    servers.run("ssh two sh <back").await?;
-    servers
-        .serves(
-            2,
-            (&format!("web.hello.default.{}", servers.hostname(1)), "/"),
-            "Hello",
-        )
         .await
 }
 
@@ -514,4 +325,199 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         &connection.get(&host, "/note.txt").await?.text(),
         &["later"],
     )
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Result<()> {
+        let servers = Servers::boot(1).await?;
+        let generated = format!("web.hello.default.{}", servers.hostname(1));
+
+        let started = Instant::now();
+        let output = servers.run("pm up --minimal one").await?;
+        servers.run(&format!("pm deploy {HELLO}")).await?;
+        servers.serves(1, (&generated, "/"), "Hello").await?;
+        println!(
+            "from nothing to the first response: {:?}\n{output}",
+            started.elapsed()
+        );
+        let console = format!("Console  https://paasmaker.{}/", servers.hostname(1));
+        ensure_contains(
+            &output,
+            &[
+                &console,
+                "`pm runtime add network`",
+                "HTTP     works",
+                "HTTPS    works, but browsers warn",
+            ],
+        )?;
+
+        let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
+        let before = servers.run(state).await?;
+        let again = servers.run("pm up --minimal one").await?;
+        ensure!(!again.contains("one: "), "{again}");
+        ensure!(servers.run(state).await? == before);
+        ensure_contains(
+            &servers
+                .run("ssh one 'pm up --minimal && pm status'")
+                .await?,
+            &["hello"],
+        )?;
+
+        servers
+            .run("pm user invite laura --role viewer; pm user key add key.pub --user laura")
+            .await?;
+        ensure_contains(&servers.run("ssh -p 2222 pm@one status").await?, &["hello"])?;
+
+        let load = Load::start(servers.port(1, 80), &generated, 2);
+        load.wait_for(10).await?;
+        servers.run("pm cluster hostname apps.example.test").await?;
+        servers
+            .serves(1, ("web.hello.default.apps.example.test", "/"), "Hello")
+            .await?;
+        for hostname in ["apps.example.test", &servers.hostname(1)] {
+            servers
+                .serves(1, (&format!("paasmaker.{hostname}"), "/readyz"), "ready")
+                .await?;
+        }
+        load.stop().await.all_answered()
+    }
+
+    #[tokio::test]
+    async fn the_fifth_release_is_upgraded_without_losing_a_request() -> Result<()> {
+        upgrade_from(Released::FIFTH).await
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn interrupted_runs_firewalls_and_nginx_do_not_prevent_three_pacemakers() -> Result<()> {
+        let servers = Servers::boot(3).await?;
+        close_firewall(&servers, "one", "22").await?;
+        close_firewall(&servers, "two", "22, 4250").await?;
+        let nginx = format!(
+            "ip netns exec {} nginx -e stderr -c $PWD/nginx.conf",
+            servers.network.namespace(3)
+        );
+        let configure = |server: &str| {
+            let text = format!(
+                "pid {}/nginx.pid; events {{}} http {{ access_log off; {server}\n}}",
+                servers.directory().display()
+            );
+            fs::write(servers.directory().join("nginx.conf"), text)
+        };
+        configure("server { listen 80; }")?;
+        servers.run(&format!("{nginx} >/dev/null 2>&1")).await?;
+
+        // Each run is killed, with its `ssh`, as soon as it has begun a step.
+        for step in ["uploading", "creating"] {
+            let line = format!(
+                "setsid pm up --minimal one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; rm log"
+            );
+            servers.run(&line).await?;
+        }
+        for blocked in ["one", "one", "two"] {
+            let error = servers
+                .try_run("pm up --minimal one two three")
+                .await?
+                .failure()?
+                .stderr;
+            ensure_contains(&error, &["A firewall", blocked])?;
+            let (_, remainder) = error
+                .split_once(&format!(" {blocked}. Open"))
+                .context(error.clone())?;
+            open_firewall(
+                &servers,
+                blocked,
+                remainder.split("A firewall").next().unwrap_or_default(),
+            )
+            .await?;
+        }
+        let output = servers.run("pm up --minimal one two three").await?;
+
+        let members = status(&servers).await?.members;
+        ensure!(
+            members
+                .iter()
+                .filter(|one| one.part == MemberPart::Voter)
+                .count()
+                == 3,
+            "{members:?}"
+        );
+        ensure_contains(
+            &output,
+            &[
+                "two is behind a firewall that blocks visitors",
+                "three uses port 4253",
+            ],
+        )?;
+        open_firewall(&servers, "two", &output).await?;
+        let server = output.lines().skip_while(|line| line.trim() != "server {");
+        let server: Vec<&str> = server.take_while(|line| line.starts_with("    ")).collect();
+        configure(&server.join("\n"))?;
+        servers
+            .run(&format!("{nginx} -s reload; pm deploy {HELLO}"))
+            .await?;
+        let host = format!("web.hello.default.{}", servers.hostname(1));
+        for machine in 1..=3 {
+            servers.serves(machine, (&host, "/"), "Hello").await?;
+        }
+        ensure_contains(&output, &["Visitors survive the loss of a server only if"])?;
+        first_server_is_forgotten(&servers).await
+    }
+
+    #[tokio::test]
+    async fn the_second_release_is_upgraded_without_losing_a_request() -> Result<()> {
+        upgrade_from(Released::SECOND).await
+    }
+
+    #[tokio::test]
+    async fn upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_revert() -> Result<()> {
+        let servers = Servers::boot(2).await?;
+        servers
+            .run(&format!(
+                "pm up --minimal one two; pm deploy {HELLO}; echo newer >>bin/pm"
+            ))
+            .await?;
+        let state = "ssh one sha256sum /usr/local/bin/pm";
+        let before = servers.run(state).await?;
+        // Stands for a new program that does not work on this machine.
+        let refusal = r"[Service]\nExecStartPre=sh -c \x22! tail -c 6 /usr/local/bin/pm | grep -q newer\x22\n";
+        let units = "/etc/systemd/system/paasmaker.service.d";
+        servers
+            .run(&format!(
+                "printf '{refusal}' | ssh two 'mkdir -p {units}; cat >{units}/refusal.conf'"
+            ))
+            .await?;
+
+        let error = servers
+            .try_run("pm cluster upgrade")
+            .await?
+            .failure()?
+            .stderr;
+
+        ensure!(
+            servers.run(state).await? == before,
+            "the leader was changed"
+        );
+        let (_, rollback) = error
+            .split_once("on two, as root: ")
+            .context(error.clone())?;
+        fs::write(
+            servers.directory().join("back"),
+            rollback.lines().next().unwrap_or_default(),
+        )?;
+        servers.run("ssh two sh <back").await?;
+        servers
+            .serves(
+                2,
+                (&format!("web.hello.default.{}", servers.hostname(1)), "/"),
+                "Hello",
+            )
+            .await
+    }
 }

@@ -148,38 +148,6 @@ async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(Statu
 }
 
 #[tokio::test]
-async fn console_sign_in_link_works_only_once() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let opened = dev.client()?.change(&OPEN_CONSOLE, (), &(), None).await?;
-    let url = format!("{}{}", dev.api()?, opened.path.reveal());
-    let browser = browser()?;
-
-    let first = browser.get(&url).send().await?;
-    let second = browser.get(&url).send().await?;
-
-    let cookie = first.headers().get("set-cookie");
-    let cookie = cookie.context("the browser is signed in")?.to_str()?;
-    ensure!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"));
-    ensure!(second.headers().get("set-cookie").is_none());
-    let session = cookie.split(';').next().unwrap_or_default();
-    let page = browser.get(dev.api()?).header("cookie", session);
-    let page = page.send().await?;
-    let policy = page.headers().get("content-security-policy");
-    ensure!(
-        policy.is_some_and(|policy| !policy.as_bytes().windows(6).any(|part| part == b"unsafe"))
-    );
-    ensure!(page.text().await?.contains("Sign out"));
-
-    // A page of an application, which is another site of the same domain.
-    let restart = format!("{}/sign-out", dev.api()?);
-    let forged = browser.post(restart).header("cookie", session);
-    let forged = forged.header("sec-fetch-site", "same-site").send().await?;
-    ensure!(forged.status() == 403);
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_user_runs_at_most_ten_commands_at_once() -> Result<()> {
     let dev = DevProcess::start().await?;
     let secrets: serde_json::Value =
@@ -208,4 +176,41 @@ async fn a_user_runs_at_most_ten_commands_at_once() -> Result<()> {
     ensure!(refused.status() == StatusCode::CONFLICT);
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn console_sign_in_link_works_only_once() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let opened = dev.client()?.change(&OPEN_CONSOLE, (), &(), None).await?;
+        let url = format!("{}{}", dev.api()?, opened.path.reveal());
+        let browser = browser()?;
+
+        let first = browser.get(&url).send().await?;
+        let second = browser.get(&url).send().await?;
+
+        let cookie = first.headers().get("set-cookie");
+        let cookie = cookie.context("the browser is signed in")?.to_str()?;
+        ensure!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"));
+        ensure!(second.headers().get("set-cookie").is_none());
+        let session = cookie.split(';').next().unwrap_or_default();
+        let page = browser.get(dev.api()?).header("cookie", session);
+        let page = page.send().await?;
+        let policy = page.headers().get("content-security-policy");
+        ensure!(
+            policy
+                .is_some_and(|policy| !policy.as_bytes().windows(6).any(|part| part == b"unsafe"))
+        );
+        ensure!(page.text().await?.contains("Sign out"));
+
+        // A page of an application, which is another site of the same domain.
+        let restart = format!("{}/sign-out", dev.api()?);
+        let forged = browser.post(restart).header("cookie", session);
+        let forged = forged.header("sec-fetch-site", "same-site").send().await?;
+        ensure!(forged.status() == 403);
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -16,79 +16,6 @@ async fn environment(dev: &DevProcess, application: &str) -> Result<BTreeMap<Str
 }
 
 #[tokio::test]
-async fn process_receives_exactly_what_the_contract_specifies() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let mut application = TestApp::server("contract", "body")?;
-    application.set(
-        "/application/env",
-        json!({ "A": "application", "B": "application" }),
-    )?;
-    application.set("/instances/0/env", json!({ "B": "type", "N": 4 }))?;
-    application.set(
-        "/services",
-        json!([{
-            "name": "variables",
-            "plugin": "paasmaker.service.parameters",
-            "parameters": { "one": "two", "three": 3 },
-        }]),
-    )?;
-    deploy(&dev, &application).await?;
-
-    let environment = environment(&dev, "contract").await?;
-
-    let instance = &dev.instances("contract").await?[0];
-    let view = dev.application("contract").await?;
-    let version_id = view.versions[0].id;
-    let metadata: Value = serde_json::from_str(&environment["PM_METADATA"])?;
-    assert_eq!(
-        metadata,
-        json!({
-            "application": {
-                "application_id": view.id,
-                "name": "contract",
-                "version": 1,
-                "version_id": version_id,
-                "workspace": metadata["application"]["workspace"],
-                "workspace_stub": "default",
-            },
-            "node": {},
-            "workspace": {},
-        })
-    );
-    assert_eq!(
-        serde_json::from_str::<Value>(&environment["PM_SERVICES"])?,
-        json!({ "variables": { "one": "two", "three": 3, "provider": "paasmaker.service.parameters" } })
-    );
-    let port = instance.port.context("it has a port")?.to_string();
-    assert_eq!(
-        (&environment["PM_PORT"], &environment["PORT"]),
-        (&port, &port)
-    );
-    assert_eq!(environment["PM_INSTANCE"], instance.id.to_string());
-    assert_eq!(environment["PM_INSTANCE_TYPE"], "web");
-    let url = &view.urls[0];
-    assert_eq!(&environment["PM_PUBLIC_URL"], url);
-    assert_eq!(
-        serde_json::from_str::<Value>(&environment["PM_URLS"])?,
-        json!({ "web": url })
-    );
-    assert_eq!(
-        ["A", "B", "N"].map(|name| environment[name].as_str()),
-        ["application", "type", "4"]
-    );
-    for inherited in [
-        "XDG_CONFIG_HOME",
-        "CARGO_MANIFEST_DIR",
-        "CARGO",
-        "RUST_BACKTRACE",
-    ] {
-        assert!(!environment.contains_key(inherited), "{inherited}");
-    }
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn an_application_keeps_the_key_that_its_crons_are_signed_with() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut application = TestApp::server("signed", "body")?;
@@ -196,4 +123,81 @@ async fn user_input_is_never_executed_as_a_command() -> Result<()> {
     }
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn process_receives_exactly_what_the_contract_specifies() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let mut application = TestApp::server("contract", "body")?;
+        application.set(
+            "/application/env",
+            json!({ "A": "application", "B": "application" }),
+        )?;
+        application.set("/instances/0/env", json!({ "B": "type", "N": 4 }))?;
+        application.set(
+            "/services",
+            json!([{
+                "name": "variables",
+                "plugin": "paasmaker.service.parameters",
+                "parameters": { "one": "two", "three": 3 },
+            }]),
+        )?;
+        deploy(&dev, &application).await?;
+
+        let environment = environment(&dev, "contract").await?;
+
+        let instance = &dev.instances("contract").await?[0];
+        let view = dev.application("contract").await?;
+        let version_id = view.versions[0].id;
+        let metadata: Value = serde_json::from_str(&environment["PM_METADATA"])?;
+        assert_eq!(
+            metadata,
+            json!({
+                "application": {
+                    "application_id": view.id,
+                    "name": "contract",
+                    "version": 1,
+                    "version_id": version_id,
+                    "workspace": metadata["application"]["workspace"],
+                    "workspace_stub": "default",
+                },
+                "node": {},
+                "workspace": {},
+            })
+        );
+        assert_eq!(
+            serde_json::from_str::<Value>(&environment["PM_SERVICES"])?,
+            json!({ "variables": { "one": "two", "three": 3, "provider": "paasmaker.service.parameters" } })
+        );
+        let port = instance.port.context("it has a port")?.to_string();
+        assert_eq!(
+            (&environment["PM_PORT"], &environment["PORT"]),
+            (&port, &port)
+        );
+        assert_eq!(environment["PM_INSTANCE"], instance.id.to_string());
+        assert_eq!(environment["PM_INSTANCE_TYPE"], "web");
+        let url = &view.urls[0];
+        assert_eq!(&environment["PM_PUBLIC_URL"], url);
+        assert_eq!(
+            serde_json::from_str::<Value>(&environment["PM_URLS"])?,
+            json!({ "web": url })
+        );
+        assert_eq!(
+            ["A", "B", "N"].map(|name| environment[name].as_str()),
+            ["application", "type", "4"]
+        );
+        for inherited in [
+            "XDG_CONFIG_HOME",
+            "CARGO_MANIFEST_DIR",
+            "CARGO",
+            "RUST_BACKTRACE",
+        ] {
+            assert!(!environment.contains_key(inherited), "{inherited}");
+        }
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -44,41 +44,6 @@ fn has_no_gap(ticks: &[u64]) -> bool {
 }
 
 #[tokio::test]
-async fn a_killed_cluster_comes_back_and_its_applications_never_stopped() -> Result<()> {
-    let mut dev = DevProcess::start().await?;
-    let mut application = TestApp::server("steady", "body")?;
-    application.set("/instances/0/env", serde_json::json!({ "TICK": "1" }))?;
-    application.set("/instances/0/quantity", 1.into())?;
-    deploy(&dev, &application).await?;
-    let before = pids(&dev, "steady").await?;
-
-    dev.kill().await?;
-    assert!(before.iter().all(|pid| is_alive(*pid)));
-    dev.spawn()?;
-    dev.ready().await?;
-
-    eventually("the heart has adopted the instance", || async {
-        (pids(&dev, "steady").await.ok()? == before).then_some(())
-    })
-    .await?;
-    assert_eq!(body(&dev, "steady").await?, "body");
-    let seen = ticks(&dev, "steady").await?.len();
-    eventually("the log goes on", || async {
-        (ticks(&dev, "steady").await.ok()?.len() > seen + 10).then_some(())
-    })
-    .await?;
-    let ticks = ticks(&dev, "steady").await?;
-    assert!(has_no_gap(&ticks), "{ticks:?}");
-    let instance = &dev.instances("steady").await?[0];
-    assert_eq!(
-        (instance.state, instance.restarts),
-        (InstanceState::Running, 0)
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn heart_and_router_serve_from_disk_with_no_pacemaker() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
@@ -332,4 +297,43 @@ async fn interrupting_pm_while_it_follows_a_job_leaves_the_job_running() -> Resu
     assert_eq!(body(&dev, "patient").await?, "body");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_killed_cluster_comes_back_and_its_applications_never_stopped() -> Result<()> {
+        let mut dev = DevProcess::start().await?;
+        let mut application = TestApp::server("steady", "body")?;
+        application.set("/instances/0/env", serde_json::json!({ "TICK": "1" }))?;
+        application.set("/instances/0/quantity", 1.into())?;
+        deploy(&dev, &application).await?;
+        let before = pids(&dev, "steady").await?;
+
+        dev.kill().await?;
+        assert!(before.iter().all(|pid| is_alive(*pid)));
+        dev.spawn()?;
+        dev.ready().await?;
+
+        eventually("the heart has adopted the instance", || async {
+            (pids(&dev, "steady").await.ok()? == before).then_some(())
+        })
+        .await?;
+        assert_eq!(body(&dev, "steady").await?, "body");
+        let seen = ticks(&dev, "steady").await?.len();
+        eventually("the log goes on", || async {
+            (ticks(&dev, "steady").await.ok()?.len() > seen + 10).then_some(())
+        })
+        .await?;
+        let ticks = ticks(&dev, "steady").await?;
+        assert!(has_no_gap(&ticks), "{ticks:?}");
+        let instance = &dev.instances("steady").await?[0];
+        assert_eq!(
+            (instance.state, instance.restarts),
+            (InstanceState::Running, 0)
+        );
+        dev.mark_passed();
+        Ok(())
+    }
 }

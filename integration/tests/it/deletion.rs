@@ -29,63 +29,6 @@ ThreadingHTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
 "#;
 
 #[tokio::test]
-async fn deleted_application_finishes_in_flight_requests_and_frees_its_name() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let (started_at, release) = (dev.shared().join("begun"), dev.shared().join("release"));
-    let command = format!(
-        "python3 server.py %(port)d {} {}",
-        started_at.display(),
-        release.display()
-    );
-    let application = TestApp::command("shop", &command)?;
-    application.file("server.py", SERVER)?;
-    deploy(&dev, &application).await?;
-    deploy(&dev, &TestApp::site("other", "other")?).await?;
-    let host = DevProcess::host("shop");
-
-    let unconfirmed = dev.pm(&["delete", "shop"]).await?.failure()?;
-    assert!(
-        unconfirmed.stderr.contains("pm app delete shop --yes"),
-        "{}",
-        unconfirmed.stderr
-    );
-    assert_eq!(body(&dev, "shop").await?, "ok");
-
-    let pending = dev.get(&host, "/held");
-    let deletion = async {
-        eventually("the request has reached the application", || async {
-            started_at.exists().then_some(())
-        })
-        .await?;
-        let arguments = ["delete", "shop", "--yes", "--detach", "--format", "json"];
-        let started: JobStarted = dev.pm(&arguments).await?.success()?.json()?;
-        eventually("its hostname goes nowhere", || async {
-            let answer = dev.get(&host, "/").await.ok()?;
-            (answer.status == 404).then_some(())
-        })
-        .await?;
-        std::fs::write(&release, "")?;
-        let job = started.job.to_string();
-        dev.pm(&["job", "follow", &job]).await?.success()?;
-        anyhow::Ok(())
-    };
-    let (pending, deleted) = tokio::join!(pending, deletion);
-    deleted?;
-    let pending = pending?;
-    assert_eq!((pending.status, pending.text().as_str()), (200, "ok"));
-
-    let not_found = dev.pm(&["status", "shop"]).await?.failure()?;
-    assert!(not_found.stderr.contains("shop"), "{}", not_found.stderr);
-    assert_eq!(body(&dev, "other").await?, "other");
-
-    deploy(&dev, &application).await?;
-    assert_eq!(body(&dev, "shop").await?, "ok");
-    assert_eq!(dev.application("shop").await?.versions.len(), 1);
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn workspace_is_deleted_once_it_is_empty() -> Result<()> {
     let dev = DevProcess::start().await?;
     dev.pm(&["workspace", "create", "trial"]).await?.success()?;
@@ -107,4 +50,65 @@ async fn workspace_is_deleted_once_it_is_empty() -> Result<()> {
     assert!(!listed.stdout.contains("trial"), "{}", listed.stdout);
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn deleted_application_finishes_in_flight_requests_and_frees_its_name() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let (started_at, release) = (dev.shared().join("begun"), dev.shared().join("release"));
+        let command = format!(
+            "python3 server.py %(port)d {} {}",
+            started_at.display(),
+            release.display()
+        );
+        let application = TestApp::command("shop", &command)?;
+        application.file("server.py", SERVER)?;
+        deploy(&dev, &application).await?;
+        deploy(&dev, &TestApp::site("other", "other")?).await?;
+        let host = DevProcess::host("shop");
+
+        let unconfirmed = dev.pm(&["delete", "shop"]).await?.failure()?;
+        assert!(
+            unconfirmed.stderr.contains("pm app delete shop --yes"),
+            "{}",
+            unconfirmed.stderr
+        );
+        assert_eq!(body(&dev, "shop").await?, "ok");
+
+        let pending = dev.get(&host, "/held");
+        let deletion = async {
+            eventually("the request has reached the application", || async {
+                started_at.exists().then_some(())
+            })
+            .await?;
+            let arguments = ["delete", "shop", "--yes", "--detach", "--format", "json"];
+            let started: JobStarted = dev.pm(&arguments).await?.success()?.json()?;
+            eventually("its hostname goes nowhere", || async {
+                let answer = dev.get(&host, "/").await.ok()?;
+                (answer.status == 404).then_some(())
+            })
+            .await?;
+            std::fs::write(&release, "")?;
+            let job = started.job.to_string();
+            dev.pm(&["job", "follow", &job]).await?.success()?;
+            anyhow::Ok(())
+        };
+        let (pending, deleted) = tokio::join!(pending, deletion);
+        deleted?;
+        let pending = pending?;
+        assert_eq!((pending.status, pending.text().as_str()), (200, "ok"));
+
+        let not_found = dev.pm(&["status", "shop"]).await?.failure()?;
+        assert!(not_found.stderr.contains("shop"), "{}", not_found.stderr);
+        assert_eq!(body(&dev, "other").await?, "other");
+
+        deploy(&dev, &application).await?;
+        assert_eq!(body(&dev, "shop").await?, "ok");
+        assert_eq!(dev.application("shop").await?.versions.len(), 1);
+        dev.mark_passed();
+        Ok(())
+    }
 }

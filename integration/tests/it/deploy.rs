@@ -11,31 +11,6 @@ use serde_json::Value;
 
 use crate::support::{body, deploy};
 
-#[tokio::test]
-async fn first_deploy_answers_through_the_router() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let application = TestApp::site("hello", "one")?;
-
-    let output = dev
-        .pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
-
-    assert_eq!(body(&dev, "hello").await?, "one");
-    let url = format!(
-        "http://{}:{}/",
-        DevProcess::host("hello"),
-        dev.router()?.port()
-    );
-    assert!(
-        output.stdout.lines().any(|line| line == url),
-        "{}",
-        output.stdout
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
 /// The disk of the last pacemaker that had it was replaced, say.
 #[tokio::test]
 async fn package_lost_by_the_cluster_is_uploaded_again() -> Result<()> {

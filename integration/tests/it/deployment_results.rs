@@ -9,75 +9,6 @@ use serde_json::{Value, json};
 
 use crate::support::pm_line;
 
-#[tokio::test]
-async fn failed_deployment_has_its_plan_its_error_and_its_next_steps_also_afterwards() -> Result<()>
-{
-    let dev = DevProcess::start().await?;
-    let project = dev.directory().join("shop");
-    fs::create_dir(&project)?;
-    fs::write(
-        project.join("Procfile"),
-        "# The site.\nweb: python3 app.py\n",
-    )?;
-    fs::write(project.join("app.py"), "raise ValueError('no luck')\n")?;
-    let deploy = [
-        "deploy",
-        project.to_str().context("it is UTF-8")?,
-        "--format=json",
-    ];
-
-    let dry_run: Value = dev
-        .pm(&[&deploy[..], &["--dry-run"]].concat())
-        .await?
-        .success()?
-        .json()?;
-    assert_eq!(
-        pm_line(&dev, "status --format json")
-            .await?
-            .json::<Value>()?,
-        json!([])
-    );
-    let failed: Value = serde_json::from_str(&dev.pm(&deploy).await?.failure()?.stderr)?;
-
-    let error = &failed["error"];
-    let plan = error["plan"].as_array().context("it has a plan")?;
-    let start = plan
-        .iter()
-        .find(|item| item["file"] == "Procfile" && item["line"] == 2);
-    assert_eq!(
-        start.context("it has the command")?["text"],
-        "`web` runs `python3 app.py`"
-    );
-    assert_eq!(
-        [&error["plan"], &error["comparison"]],
-        [&dry_run["plan"], &dry_run["comparison"]]
-    );
-    assert!(
-        error["why"]
-            .to_string()
-            .starts_with("\"ValueError: no luck"),
-        "{error}"
-    );
-    assert_eq!(error["failure"]["code"], "exited");
-    for step in error["next_steps"]
-        .as_array()
-        .context("it has next steps")?
-    {
-        let command = step["command"].as_str().context("it is a text")?;
-        let output = pm_line(&dev, command.trim_start_matches("pm "))
-            .await?
-            .stdout;
-        assert!(output.contains("no luck"), "{command}: {output}");
-    }
-    let shown = pm_line(&dev, &format!("job show {}", error["job"]))
-        .await?
-        .stdout;
-    assert!(shown.contains("Procfile:2: `web` runs"), "{shown}");
-    viewer_gets_no_command(&dev, &deploy).await?;
-    dev.mark_passed();
-    Ok(())
-}
-
 async fn viewer_gets_no_command(dev: &DevProcess, deploy: &[&str]) -> Result<()> {
     let serve = |key| format!("command=env KEY={key} python3 -m http.server %(port)d");
     dev.pm(&["set", "shop", &serve("first")]).await?.success()?;
@@ -209,4 +140,77 @@ async fn truncated_zip_is_named_and_a_service_is_its_own_plugin_by_default() -> 
     );
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn failed_deployment_has_its_plan_its_error_and_its_next_steps_also_afterwards()
+    -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let project = dev.directory().join("shop");
+        fs::create_dir(&project)?;
+        fs::write(
+            project.join("Procfile"),
+            "# The site.\nweb: python3 app.py\n",
+        )?;
+        fs::write(project.join("app.py"), "raise ValueError('no luck')\n")?;
+        let deploy = [
+            "deploy",
+            project.to_str().context("it is UTF-8")?,
+            "--format=json",
+        ];
+
+        let dry_run: Value = dev
+            .pm(&[&deploy[..], &["--dry-run"]].concat())
+            .await?
+            .success()?
+            .json()?;
+        assert_eq!(
+            pm_line(&dev, "status --format json")
+                .await?
+                .json::<Value>()?,
+            json!([])
+        );
+        let failed: Value = serde_json::from_str(&dev.pm(&deploy).await?.failure()?.stderr)?;
+
+        let error = &failed["error"];
+        let plan = error["plan"].as_array().context("it has a plan")?;
+        let start = plan
+            .iter()
+            .find(|item| item["file"] == "Procfile" && item["line"] == 2);
+        assert_eq!(
+            start.context("it has the command")?["text"],
+            "`web` runs `python3 app.py`"
+        );
+        assert_eq!(
+            [&error["plan"], &error["comparison"]],
+            [&dry_run["plan"], &dry_run["comparison"]]
+        );
+        assert!(
+            error["why"]
+                .to_string()
+                .starts_with("\"ValueError: no luck"),
+            "{error}"
+        );
+        assert_eq!(error["failure"]["code"], "exited");
+        for step in error["next_steps"]
+            .as_array()
+            .context("it has next steps")?
+        {
+            let command = step["command"].as_str().context("it is a text")?;
+            let output = pm_line(&dev, command.trim_start_matches("pm "))
+                .await?
+                .stdout;
+            assert!(output.contains("no luck"), "{command}: {output}");
+        }
+        let shown = pm_line(&dev, &format!("job show {}", error["job"]))
+            .await?
+            .stdout;
+        assert!(shown.contains("Procfile:2: `web` runs"), "{shown}");
+        viewer_gets_no_command(&dev, &deploy).await?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

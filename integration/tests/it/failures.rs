@@ -157,20 +157,6 @@ async fn a_failing_startup_command_shows_its_output() -> Result<()> {
 }
 
 #[tokio::test]
-async fn process_that_exits_shows_its_last_output() -> Result<()> {
-    let mut fixture = Fixture::new(DevOptions::default()).await?;
-    fixture
-        .application
-        .file("server.py", "raise SystemExit('no database')")?;
-    fixture.application.set("/instances/0/quantity", 2.into())?;
-
-    let output = fixture.deploy_failing().await?;
-
-    shows(&output, &["no database", "exit"]);
-    fixture.ends_as_before().await
-}
-
-#[tokio::test]
 async fn a_program_that_does_not_exist_is_named() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
     fixture.application.set(
@@ -301,4 +287,22 @@ async fn an_aborted_deployment_is_undone() -> Result<()> {
     let followed = fixture.dev.pm(&["job", "follow", &job]).await?.failure()?;
     shows(&followed, &["aborted"]);
     fixture.ends_as_before().await
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn process_that_exits_shows_its_last_output() -> Result<()> {
+        let mut fixture = Fixture::new(DevOptions::default()).await?;
+        fixture
+            .application
+            .file("server.py", "raise SystemExit('no database')")?;
+        fixture.application.set("/instances/0/quantity", 2.into())?;
+
+        let output = fixture.deploy_failing().await?;
+
+        shows(&output, &["no database", "exit"]);
+        fixture.ends_as_before().await
+    }
 }

@@ -58,44 +58,6 @@ async fn wait_served_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Resul
 }
 
 #[tokio::test]
-async fn requests_go_to_healthy_instances_or_to_all_if_none_is_healthy() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 2});
-    let ids = deployed(&dev, "ward", health).await?;
-    wait_served_by(&dev, "ward", &ids).await?;
-
-    fs::write(dev.shared().join(format!("sick-{}", ids[0])), "")?;
-    wait_served_by(&dev, "ward", &ids[1..]).await?;
-    let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
-    let output = "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
-    assert!(reason.contains(output), "{reason}");
-    let status = dev.pm(&["status", "ward"]).await?.success()?.stdout;
-    assert!(status.contains("running (unhealthy)"), "{status}");
-
-    fs::write(dev.shared().join("sick"), "")?;
-    wait_served_by(&dev, "ward", &ids).await?;
-    let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
-    assert!(
-        reason.contains("no other instance of its type is healthy"),
-        "{reason}"
-    );
-
-    fs::remove_file(dev.shared().join("sick"))?;
-    fs::remove_file(dev.shared().join(format!("sick-{}", ids[0])))?;
-    let is_healthy = || async {
-        let instances = dev.instances("ward").await.ok()?;
-        instances
-            .iter()
-            .all(|one| one.unready.is_none())
-            .then_some(instances)
-    };
-    let instances = eventually("all are healthy", is_healthy).await?;
-    assert!(instances.iter().all(|one| one.restarts == 0));
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn instances_that_stay_unhealthy_are_restarted_only_once() -> Result<()> {
     let dev = DevProcess::start().await?;
     let health =
@@ -122,4 +84,46 @@ async fn instances_that_stay_unhealthy_are_restarted_only_once() -> Result<()> {
     wait_served_by(&dev, "orphan", &ids).await?;
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_go_to_healthy_instances_or_to_all_if_none_is_healthy() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 2});
+        let ids = deployed(&dev, "ward", health).await?;
+        wait_served_by(&dev, "ward", &ids).await?;
+
+        fs::write(dev.shared().join(format!("sick-{}", ids[0])), "")?;
+        wait_served_by(&dev, "ward", &ids[1..]).await?;
+        let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
+        let output = "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
+        assert!(reason.contains(output), "{reason}");
+        let status = dev.pm(&["status", "ward"]).await?.success()?.stdout;
+        assert!(status.contains("running (unhealthy)"), "{status}");
+
+        fs::write(dev.shared().join("sick"), "")?;
+        wait_served_by(&dev, "ward", &ids).await?;
+        let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
+        assert!(
+            reason.contains("no other instance of its type is healthy"),
+            "{reason}"
+        );
+
+        fs::remove_file(dev.shared().join("sick"))?;
+        fs::remove_file(dev.shared().join(format!("sick-{}", ids[0])))?;
+        let is_healthy = || async {
+            let instances = dev.instances("ward").await.ok()?;
+            instances
+                .iter()
+                .all(|one| one.unready.is_none())
+                .then_some(instances)
+        };
+        let instances = eventually("all are healthy", is_healthy).await?;
+        assert!(instances.iter().all(|one| one.restarts == 0));
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -102,58 +102,6 @@ async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<
 }
 
 #[tokio::test]
-async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() -> Result<()> {
-    let (dev, registry) = cluster().await?;
-    registry.push("acme/site:1", SITE).await?;
-    pm(&dev, "deploy acme/site:1 --auto-update").await?;
-    assert_eq!(page(&dev, "site").await?, "first\n");
-    run_inside(
-        &dev,
-        "site",
-        "echo stored > /srv/index.html; touch /srv/own; chown 33:44 /srv/own; chmod 600 /srv/own",
-    )
-    .await?;
-    pm(&dev, "service backup site image-volumes").await?;
-    assert!(
-        pm(&dev, "deploy site --pull")
-            .await?
-            .contains("Nothing has changed")
-    );
-
-    registry
-        .push("acme/site:1", &format!("{SITE}ENV STEP=2\n"))
-        .await?;
-    pm(&dev, "deploy site --pull").await?;
-    assert_eq!(
-        run_inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?,
-        "2\n1\n"
-    );
-    registry
-        .push("acme/site:1", &format!("{SITE}ENV STEP=3\n"))
-        .await?;
-    send_webhook(&dev).await?;
-    eventually("the webhook has deployed the image", || async {
-        let view = dev.application("site").await.ok()?;
-        (view.current?.0 == 3 && view.job.is_none()).then_some(())
-    })
-    .await?;
-    drop(registry);
-    pm(&dev, "rollback site").await?;
-    assert_eq!(
-        run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?,
-        "2\nstored\n"
-    );
-
-    pm(&dev, "service restore site image-volumes --yes").await?;
-    assert_eq!(
-        run_inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
-        "44 600\n"
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> Result<()> {
     let (dev, registry) = cluster().await?;
     registry
@@ -413,57 +361,6 @@ configs: {site: {content: "${STATE:-configured}"}}
 "#;
 
 #[tokio::test]
-async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name() -> Result<()>
-{
-    require(&[need::REDIS]);
-    let (dev, _registry) = cluster().await?;
-    let files = [
-        ("compose.yaml", STACK),
-        (".env", "WORD=hello\n"),
-        (".gitignore", "page.txt\n"),
-        ("page.txt", "migrated\n"),
-    ];
-
-    deploy(&dev, "stack", &files).await?.success()?;
-
-    assert_eq!(page(&dev, "stack").await?, "migrated\nconfigured 32\n");
-    let private = dev.get("my-api.stack.default.localhost", "/").await?;
-    assert_eq!(private.status, 404);
-    let status = pm(&dev, "status stack").await?;
-    assert_eq!(status.matches("completed").count(), 2, "{status}");
-    let inside = async |name: &str, script: &str| {
-        let words = ["run", "stack", "--type", name, "--", "sh", "-c", script];
-        anyhow::Ok(dev.pm(&words).await?.success()?.stdout)
-    };
-    let script = "echo $GREETING $PORT ${CACHE%%:*}; echo PING | nc -w 1 cache 6379 | cut -c1-7; touch /shared/x 2>&1; cat /shared/seeds";
-    assert_eq!(
-        inside("web", script).await?,
-        "hello, world 5432 redis\n-NOAUTH\ntouch: /shared/x: Read-only file system\nseed\n"
-    );
-    let leaked = "env | grep -E 'WORD|CACHE|REDIS|redis|PM_SETTING' | wc -l";
-    assert_eq!(inside("my-api", leaked).await?, "0\n");
-    let unset = ["env", "unset", "stack", "ADMIN_PASSWORD"];
-    let refused = dev.pm(&unset).await?.failure()?.stderr;
-    assert!(refused.contains("requires a value"), "{refused}");
-    // The same value needs no release, but it is no longer that of the file.
-    pm(&dev, "env set stack WORD=hello").await?;
-    let again = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?;
-    let notices = again.success()?.stderr;
-    assert!(notices.contains("stay as they are: WORD;"), "{notices}");
-    let privileged = "services:\n  other:\n    image: busybox:1\n    privileged: true\n";
-    let refused = deploy(&dev, "stack", &[("compose.yaml", privileged)])
-        .await?
-        .failure()?;
-    assert!(
-        refused.stderr.contains("compose.yaml:4: `privileged`"),
-        "{}",
-        refused.stderr
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn an_ordinary_program_gets_a_fixed_port_and_its_own_debian_package() -> Result<()> {
     require(&[need::ROOT, need::APT, need::NFTABLES]);
     if Path::new("/usr/bin/figlet").exists() {
@@ -488,4 +385,111 @@ instances:
     assert!(!Path::new("/usr/bin/figlet").exists());
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_volume_survives_updates_a_rollback_and_a_restore_with_its_owners() -> Result<()> {
+        let (dev, registry) = cluster().await?;
+        registry.push("acme/site:1", SITE).await?;
+        pm(&dev, "deploy acme/site:1 --auto-update").await?;
+        assert_eq!(page(&dev, "site").await?, "first\n");
+        run_inside(
+        &dev,
+        "site",
+        "echo stored > /srv/index.html; touch /srv/own; chown 33:44 /srv/own; chmod 600 /srv/own",
+    )
+    .await?;
+        pm(&dev, "service backup site image-volumes").await?;
+        assert!(
+            pm(&dev, "deploy site --pull")
+                .await?
+                .contains("Nothing has changed")
+        );
+
+        registry
+            .push("acme/site:1", &format!("{SITE}ENV STEP=2\n"))
+            .await?;
+        pm(&dev, "deploy site --pull").await?;
+        assert_eq!(
+            run_inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?,
+            "2\n1\n"
+        );
+        registry
+            .push("acme/site:1", &format!("{SITE}ENV STEP=3\n"))
+            .await?;
+        send_webhook(&dev).await?;
+        eventually("the webhook has deployed the image", || async {
+            let view = dev.application("site").await.ok()?;
+            (view.current?.0 == 3 && view.job.is_none()).then_some(())
+        })
+        .await?;
+        drop(registry);
+        pm(&dev, "rollback site").await?;
+        assert_eq!(
+            run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?,
+            "2\nstored\n"
+        );
+
+        pm(&dev, "service restore site image-volumes --yes").await?;
+        assert_eq!(
+            run_inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
+            "44 600\n"
+        );
+        dev.mark_passed();
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name()
+    -> Result<()> {
+        require(&[need::REDIS]);
+        let (dev, _registry) = cluster().await?;
+        let files = [
+            ("compose.yaml", STACK),
+            (".env", "WORD=hello\n"),
+            (".gitignore", "page.txt\n"),
+            ("page.txt", "migrated\n"),
+        ];
+
+        deploy(&dev, "stack", &files).await?.success()?;
+
+        assert_eq!(page(&dev, "stack").await?, "migrated\nconfigured 32\n");
+        let private = dev.get("my-api.stack.default.localhost", "/").await?;
+        assert_eq!(private.status, 404);
+        let status = pm(&dev, "status stack").await?;
+        assert_eq!(status.matches("completed").count(), 2, "{status}");
+        let inside = async |name: &str, script: &str| {
+            let words = ["run", "stack", "--type", name, "--", "sh", "-c", script];
+            anyhow::Ok(dev.pm(&words).await?.success()?.stdout)
+        };
+        let script = "echo $GREETING $PORT ${CACHE%%:*}; echo PING | nc -w 1 cache 6379 | cut -c1-7; touch /shared/x 2>&1; cat /shared/seeds";
+        assert_eq!(
+            inside("web", script).await?,
+            "hello, world 5432 redis\n-NOAUTH\ntouch: /shared/x: Read-only file system\nseed\n"
+        );
+        let leaked = "env | grep -E 'WORD|CACHE|REDIS|redis|PM_SETTING' | wc -l";
+        assert_eq!(inside("my-api", leaked).await?, "0\n");
+        let unset = ["env", "unset", "stack", "ADMIN_PASSWORD"];
+        let refused = dev.pm(&unset).await?.failure()?.stderr;
+        assert!(refused.contains("requires a value"), "{refused}");
+        // The same value needs no release, but it is no longer that of the file.
+        pm(&dev, "env set stack WORD=hello").await?;
+        let again = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?;
+        let notices = again.success()?.stderr;
+        assert!(notices.contains("stay as they are: WORD;"), "{notices}");
+        let privileged = "services:\n  other:\n    image: busybox:1\n    privileged: true\n";
+        let refused = deploy(&dev, "stack", &[("compose.yaml", privileged)])
+            .await?
+            .failure()?;
+        assert!(
+            refused.stderr.contains("compose.yaml:4: `privileged`"),
+            "{}",
+            refused.stderr
+        );
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -35,65 +35,6 @@ async fn start() -> Result<DevProcess> {
 }
 
 #[tokio::test]
-async fn isolating_and_going_back_loses_no_request() -> Result<()> {
-    require(&NEEDS);
-    let options = DevOptions {
-        watch_window: Some(600),
-        ..DevOptions::default()
-    };
-    let dev = DevProcess::start_with(options).await?;
-    let wiki = TestApp::site("wiki", "first")?;
-    deploy(&dev, &wiki).await?;
-    wiki.file("site/index.html", "private")?;
-    deploy(&dev, &wiki).await?;
-    let mut shop = TestApp::server("shop", "goods")?;
-    deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
-    let password = ["access", "password", "wiki", "reader"];
-    let access = PmOutput::with_input(&dev.config_home(), &password, "four green words\n").await?;
-    assert!(access.success()?.stdout.contains("can connect past them"));
-    let wiki_port = async || {
-        dev.instances("wiki")
-            .await?
-            .iter()
-            .rev()
-            .find_map(|instance| instance.port)
-            .context("a port")
-    };
-    assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
-    let load = dev.load(&DevProcess::host("shop"), 4)?;
-
-    let unconfirmed = dev.pm(&["cluster", "isolate"]).await?.failure()?.stderr;
-    let isolated = pm(&dev, "cluster isolate --yes").await?;
-
-    assert!(
-        unconfirmed.contains("restarts default/wiki, default/shop"),
-        "{unconfirmed}"
-    );
-    assert!(
-        isolated.contains("Applications are isolated") && !isolated.contains("problem"),
-        "{isolated}"
-    );
-    assert_eq!(abilities(&dev, wiki_port().await?).await?, "");
-    assert!(!pm(&dev, "access show wiki").await?.contains("past them"));
-    pm(&dev, "release promote wiki 1 --yes").await?;
-    let is_filtered = [
-        "exec",
-        "wiki",
-        "--",
-        "grep",
-        "^Seccomp_filters:.[2-9]",
-        "/proc/self/status",
-    ];
-    dev.pm(&is_filtered).await?.success()?;
-    pm(&dev, "cluster isolate --off --yes").await?;
-    assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
-    load.wait_for(20).await?;
-    load.stop().await.all_answered()?;
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn administrator_opens_an_address_and_exempts_an_application() -> Result<()> {
     let mut dev = start().await?;
     pm(&dev, "cluster isolate").await?;
@@ -245,4 +186,68 @@ async fn build_names_the_command_that_opens_a_registry_on_the_node() -> Result<(
     assert_eq!(body(&dev, "built").await?, "built\n");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn isolating_and_going_back_loses_no_request() -> Result<()> {
+        require(&NEEDS);
+        let options = DevOptions {
+            watch_window: Some(600),
+            ..DevOptions::default()
+        };
+        let dev = DevProcess::start_with(options).await?;
+        let wiki = TestApp::site("wiki", "first")?;
+        deploy(&dev, &wiki).await?;
+        wiki.file("site/index.html", "private")?;
+        deploy(&dev, &wiki).await?;
+        let mut shop = TestApp::server("shop", "goods")?;
+        deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
+        let password = ["access", "password", "wiki", "reader"];
+        let access =
+            PmOutput::with_input(&dev.config_home(), &password, "four green words\n").await?;
+        assert!(access.success()?.stdout.contains("can connect past them"));
+        let wiki_port = async || {
+            dev.instances("wiki")
+                .await?
+                .iter()
+                .rev()
+                .find_map(|instance| instance.port)
+                .context("a port")
+        };
+        assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
+        let load = dev.load(&DevProcess::host("shop"), 4)?;
+
+        let unconfirmed = dev.pm(&["cluster", "isolate"]).await?.failure()?.stderr;
+        let isolated = pm(&dev, "cluster isolate --yes").await?;
+
+        assert!(
+            unconfirmed.contains("restarts default/wiki, default/shop"),
+            "{unconfirmed}"
+        );
+        assert!(
+            isolated.contains("Applications are isolated") && !isolated.contains("problem"),
+            "{isolated}"
+        );
+        assert_eq!(abilities(&dev, wiki_port().await?).await?, "");
+        assert!(!pm(&dev, "access show wiki").await?.contains("past them"));
+        pm(&dev, "release promote wiki 1 --yes").await?;
+        let is_filtered = [
+            "exec",
+            "wiki",
+            "--",
+            "grep",
+            "^Seccomp_filters:.[2-9]",
+            "/proc/self/status",
+        ];
+        dev.pm(&is_filtered).await?.success()?;
+        pm(&dev, "cluster isolate --off --yes").await?;
+        assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
+        load.wait_for(20).await?;
+        load.stop().await.all_answered()?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

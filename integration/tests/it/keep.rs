@@ -37,38 +37,6 @@ async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
 }
 
 #[tokio::test]
-async fn written_files_are_reported_carried_over_and_restored() -> Result<()> {
-    let (dev, application) = (DevProcess::start().await?, notes()?);
-    let pm = async |words: &str| {
-        let words: Vec<&str> = words.split(' ').collect();
-        dev.pm(&words).await?.success()
-    };
-    let deploy = ["deploy", application.argument()?];
-    dev.pm(&deploy).await?.success()?;
-    assert_eq!(counts(&dev, "/add").await?, "1 1 1");
-
-    eventually("the status names the written paths", || async {
-        let status = pm("status notes").await.ok()?.stdout;
-        let advice = "`pm keep notes db.sqlite3 notes.txt uploads`";
-        status.contains(advice).then_some(())
-    })
-    .await?;
-    pm("keep notes db.sqlite3 ./notes.txt /app/uploads/").await?;
-    assert_eq!(counts(&dev, "/add").await?, "2 2 2");
-
-    pm("service backup notes kept").await?;
-    assert_eq!(counts(&dev, "/add").await?, "3 3 3");
-    dev.pm(&deploy).await?.success()?;
-    assert_eq!(counts(&dev, "/add").await?, "4 4 4");
-    assert_eq!(pm("run notes -- cat notes.txt").await?.stdout, "xxxx");
-
-    pm("service restore notes kept --yes").await?;
-    assert_eq!(counts(&dev, "/").await?, "2 2 2");
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn release_commands_migrate_the_database_of_the_running_version_or_fail() -> Result<()> {
     let (dev, mut application) = (DevProcess::start().await?, notes()?);
     dev.pm(&["deploy", application.argument()?])
@@ -146,4 +114,40 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     assert_eq!(counts(&dev, "/").await?, "1 0 1");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn written_files_are_reported_carried_over_and_restored() -> Result<()> {
+        let (dev, application) = (DevProcess::start().await?, notes()?);
+        let pm = async |words: &str| {
+            let words: Vec<&str> = words.split(' ').collect();
+            dev.pm(&words).await?.success()
+        };
+        let deploy = ["deploy", application.argument()?];
+        dev.pm(&deploy).await?.success()?;
+        assert_eq!(counts(&dev, "/add").await?, "1 1 1");
+
+        eventually("the status names the written paths", || async {
+            let status = pm("status notes").await.ok()?.stdout;
+            let advice = "`pm keep notes db.sqlite3 notes.txt uploads`";
+            status.contains(advice).then_some(())
+        })
+        .await?;
+        pm("keep notes db.sqlite3 ./notes.txt /app/uploads/").await?;
+        assert_eq!(counts(&dev, "/add").await?, "2 2 2");
+
+        pm("service backup notes kept").await?;
+        assert_eq!(counts(&dev, "/add").await?, "3 3 3");
+        dev.pm(&deploy).await?.success()?;
+        assert_eq!(counts(&dev, "/add").await?, "4 4 4");
+        assert_eq!(pm("run notes -- cat notes.txt").await?.stdout, "xxxx");
+
+        pm("service restore notes kept --yes").await?;
+        assert_eq!(counts(&dev, "/").await?, "2 2 2");
+        dev.mark_passed();
+        Ok(())
+    }
 }

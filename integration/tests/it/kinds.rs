@@ -8,31 +8,6 @@ use serde_json::json;
 use crate::support::deploy;
 
 #[tokio::test]
-async fn a_standalone_type_runs_without_a_port_and_is_not_routed() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let mut worker = TestApp::command("worker", "python3 -u worker.py")?;
-    worker.file(
-        "worker.py",
-        "import os, time\nprint('port', os.environ.get('PM_PORT'), flush=True)\ntime.sleep(600)",
-    )?;
-    worker.set("/instances/0/standalone", true.into())?;
-    worker.set("/instances/0/runtime/parameters/standalone_wait", 1.into())?;
-
-    deploy(&dev, &worker).await?;
-
-    let instance = dev.instances("worker").await?.remove(0);
-    assert_eq!(
-        (instance.state, instance.port),
-        (InstanceState::Running, None)
-    );
-    let logs = dev.pm(&["logs", "worker"]).await?.success()?;
-    assert!(logs.stdout.contains("port None"), "{}", logs.stdout);
-    assert_eq!(dev.get(&DevProcess::host("worker"), "/").await?.status, 404);
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_standalone_process_that_ends_at_once_fails_the_deployment() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut worker = TestApp::command("worker", "python3 -c 'print(41 + 1)'")?;
@@ -91,4 +66,33 @@ async fn logs_follow_instances_that_start_later() -> Result<()> {
     follower.kill().await?;
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_standalone_type_runs_without_a_port_and_is_not_routed() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let mut worker = TestApp::command("worker", "python3 -u worker.py")?;
+        worker.file(
+        "worker.py",
+        "import os, time\nprint('port', os.environ.get('PM_PORT'), flush=True)\ntime.sleep(600)",
+    )?;
+        worker.set("/instances/0/standalone", true.into())?;
+        worker.set("/instances/0/runtime/parameters/standalone_wait", 1.into())?;
+
+        deploy(&dev, &worker).await?;
+
+        let instance = dev.instances("worker").await?.remove(0);
+        assert_eq!(
+            (instance.state, instance.port),
+            (InstanceState::Running, None)
+        );
+        let logs = dev.pm(&["logs", "worker"]).await?.success()?;
+        assert!(logs.stdout.contains("port None"), "{}", logs.stdout);
+        assert_eq!(dev.get(&DevProcess::host("worker"), "/").await?.status, 404);
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -32,23 +32,6 @@ async fn check(language: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn python_sample_serves_requests() -> Result<()> {
-    check("python").await
-}
-
-#[tokio::test]
-async fn javascript_sample_serves_requests() -> Result<()> {
-    require(&[need::NODE]);
-    check("node").await
-}
-
-#[tokio::test]
-async fn php_sample_serves_requests() -> Result<()> {
-    require(&[need::PHP_FPM]);
-    check("php").await
-}
-
 /// `pip` is a script whose first line names the directory that the environment was made in.
 const ENVIRONMENT: &str = r#"
 manifest: {format: 1}
@@ -83,4 +66,25 @@ async fn virtual_environment_works_after_being_moved() -> Result<()> {
     assert!(page.contains("from /home/shop/.venv/lib/"), "{page}");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn python_sample_serves_requests() -> Result<()> {
+        check("python").await
+    }
+
+    #[tokio::test]
+    async fn javascript_sample_serves_requests() -> Result<()> {
+        require(&[need::NODE]);
+        check("node").await
+    }
+
+    #[tokio::test]
+    async fn php_sample_serves_requests() -> Result<()> {
+        require(&[need::PHP_FPM]);
+        check("php").await
+    }
 }

@@ -119,65 +119,6 @@ impl Setup {
     }
 }
 
-#[tokio::test]
-async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_instance()
--> Result<()> {
-    let mut setup = Setup::start().await?;
-    setup.print("/earlier").await?;
-    let data = r#"[token@1 key="s3cret"]"#;
-    let syslog = format!(
-        "syslog+tls://localhost:{}?structured_data={data}",
-        setup.syslog_port
-    );
-    let https = format!("https://shop:s3cret%40@localhost:{}/", setup.http_port);
-    setup.add(&[syslog, https]).await?;
-
-    setup.print("/long").await?;
-    setup.print("/first").await?;
-    setup.wait_for_line("/first").await?;
-    setup
-        .wait_for_all("have sent it", |drain| {
-            drain.status.waiting_bytes == 0 && drain.status.sent_lines >= 2
-        })
-        .await?;
-    setup.receivers.kill().await?;
-    setup.print("/outage").await?;
-    for command in [
-        &["restart", "shop"][..],
-        &["version", "deregister", "shop", "1"],
-    ] {
-        let is_done = || async { setup.dev.pm(command).await.ok()?.success().ok() };
-        eventually("the first version makes room", is_done).await?;
-    }
-    eventually("the first instance is gone", || async {
-        let view = setup.dev.application("shop").await.ok()?;
-        (!view.gone.is_empty()).then_some(())
-    })
-    .await?;
-    setup
-        .wait_for_all("fail", |drain| {
-            drain.status.failures > 0 && drain.status.waiting_bytes > 0
-        })
-        .await?;
-    setup.dev.kill().await?;
-    setup.receivers = start_receivers(setup.directory.path())?;
-    setup.dev.spawn()?;
-    setup.dev.ready().await?;
-    setup.wait_for_line("last words").await?;
-    eventually("it serves", || async { setup.print("/second").await.ok() }).await?;
-    setup.wait_for_line("/second").await?;
-
-    check_received(&setup, data)?;
-    let is_healthy = |drain: &LogDrainView| {
-        let status = &drain.status;
-        (status.failures, status.waiting_bytes, status.lost_bytes) == (0, 0, 0)
-    };
-    setup.wait_for_all("have caught up", is_healthy).await?;
-    check_secret_is_hidden(&setup.dev).await?;
-    setup.dev.mark_passed();
-    Ok(())
-}
-
 fn check_received(setup: &Setup, data: &str) -> Result<()> {
     let (syslog, http) = (setup.received("syslog"), setup.received("http"));
     for (text, count) in [
@@ -274,4 +215,67 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
     PmOutput::of(home.path(), &remove).await?.failure()?;
     setup.dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_instance()
+    -> Result<()> {
+        let mut setup = Setup::start().await?;
+        setup.print("/earlier").await?;
+        let data = r#"[token@1 key="s3cret"]"#;
+        let syslog = format!(
+            "syslog+tls://localhost:{}?structured_data={data}",
+            setup.syslog_port
+        );
+        let https = format!("https://shop:s3cret%40@localhost:{}/", setup.http_port);
+        setup.add(&[syslog, https]).await?;
+
+        setup.print("/long").await?;
+        setup.print("/first").await?;
+        setup.wait_for_line("/first").await?;
+        setup
+            .wait_for_all("have sent it", |drain| {
+                drain.status.waiting_bytes == 0 && drain.status.sent_lines >= 2
+            })
+            .await?;
+        setup.receivers.kill().await?;
+        setup.print("/outage").await?;
+        for command in [
+            &["restart", "shop"][..],
+            &["version", "deregister", "shop", "1"],
+        ] {
+            let is_done = || async { setup.dev.pm(command).await.ok()?.success().ok() };
+            eventually("the first version makes room", is_done).await?;
+        }
+        eventually("the first instance is gone", || async {
+            let view = setup.dev.application("shop").await.ok()?;
+            (!view.gone.is_empty()).then_some(())
+        })
+        .await?;
+        setup
+            .wait_for_all("fail", |drain| {
+                drain.status.failures > 0 && drain.status.waiting_bytes > 0
+            })
+            .await?;
+        setup.dev.kill().await?;
+        setup.receivers = start_receivers(setup.directory.path())?;
+        setup.dev.spawn()?;
+        setup.dev.ready().await?;
+        setup.wait_for_line("last words").await?;
+        eventually("it serves", || async { setup.print("/second").await.ok() }).await?;
+        setup.wait_for_line("/second").await?;
+
+        check_received(&setup, data)?;
+        let is_healthy = |drain: &LogDrainView| {
+            let status = &drain.status;
+            (status.failures, status.waiting_bytes, status.lost_bytes) == (0, 0, 0)
+        };
+        setup.wait_for_all("have caught up", is_healthy).await?;
+        check_secret_is_hidden(&setup.dev).await?;
+        setup.dev.mark_passed();
+        Ok(())
+    }
 }

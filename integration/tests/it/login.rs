@@ -76,58 +76,6 @@ async fn node_token_cannot_be_used_as_a_user_token() -> Result<()> {
 }
 
 #[tokio::test]
-async fn invited_user_chooses_a_password() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let url = dev.api()?;
-    let homes = [tempfile::tempdir()?, tempfile::tempdir()?];
-    let [laptop, desk] = [homes[0].path(), homes[1].path()];
-    let invited: Value = dev
-        .pm(&[
-            "user", "invite", "ada", "--role", "viewer", "--format", "json",
-        ])
-        .await?
-        .success()?
-        .json()?;
-    let invitation = invited["invitation"].as_str().context("it is told")?;
-
-    let short = format!("{invitation}\nshort\n");
-    let output = log_in_with(laptop, &[url, "--invitation"], &short).await?;
-    let output = output.failure()?.stderr;
-    assert!(output.contains("12 to 256 characters"), "{output}");
-    let input = format!("{invitation}\r\nfour gr\u{fc}ne words\r\n");
-    let output = log_in_with(laptop, &[url, "--invitation"], &input).await?;
-    output.success()?;
-    let again = log_in_with(desk, &[url, "--invitation"], &input).await?;
-    assert!(again.failure()?.stderr.contains("was already used"));
-
-    // Her other keyboard writes the letter as two.
-    let typed = "four gru\u{308}ne words\n";
-    let uppercase = [url, "--user", "Ada"];
-    log_in_with(desk, &uppercase, typed).await?.success()?;
-    let output = PmOutput::of(desk, &["user", "show"]).await?.success()?;
-    assert!(
-        output.stdout.contains("viewer of everything"),
-        "{}",
-        output.stdout
-    );
-    let changed = format!("{typed}five more words are better\n");
-    let output = log_in_with(desk, &[url, "--user", "ada", "--new-password"], &changed).await?;
-    output.success()?;
-    PmOutput::of(desk, &["status"]).await?.success()?;
-    PmOutput::of(laptop, &["status"]).await?.failure()?;
-
-    PmOutput::of(desk, &["logout"]).await?.success()?;
-    let output = PmOutput::of(desk, &["status"]).await?.failure()?;
-    assert!(
-        output.stderr.contains("you are not logged in"),
-        "{}",
-        output.stderr
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Result<()> {
     let dev = DevProcess::start().await?;
     let url = dev.api()?;
@@ -195,4 +143,60 @@ async fn workspace_flag_is_optional_when_there_is_only_one_workspace() -> Result
     assert_eq!(dev.get("web.hello.live.localhost", "/").await?.status, 200);
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn invited_user_chooses_a_password() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let url = dev.api()?;
+        let homes = [tempfile::tempdir()?, tempfile::tempdir()?];
+        let [laptop, desk] = [homes[0].path(), homes[1].path()];
+        let invited: Value = dev
+            .pm(&[
+                "user", "invite", "ada", "--role", "viewer", "--format", "json",
+            ])
+            .await?
+            .success()?
+            .json()?;
+        let invitation = invited["invitation"].as_str().context("it is told")?;
+
+        let short = format!("{invitation}\nshort\n");
+        let output = log_in_with(laptop, &[url, "--invitation"], &short).await?;
+        let output = output.failure()?.stderr;
+        assert!(output.contains("12 to 256 characters"), "{output}");
+        let input = format!("{invitation}\r\nfour gr\u{fc}ne words\r\n");
+        let output = log_in_with(laptop, &[url, "--invitation"], &input).await?;
+        output.success()?;
+        let again = log_in_with(desk, &[url, "--invitation"], &input).await?;
+        assert!(again.failure()?.stderr.contains("was already used"));
+
+        // Her other keyboard writes the letter as two.
+        let typed = "four gru\u{308}ne words\n";
+        let uppercase = [url, "--user", "Ada"];
+        log_in_with(desk, &uppercase, typed).await?.success()?;
+        let output = PmOutput::of(desk, &["user", "show"]).await?.success()?;
+        assert!(
+            output.stdout.contains("viewer of everything"),
+            "{}",
+            output.stdout
+        );
+        let changed = format!("{typed}five more words are better\n");
+        let output = log_in_with(desk, &[url, "--user", "ada", "--new-password"], &changed).await?;
+        output.success()?;
+        PmOutput::of(desk, &["status"]).await?.success()?;
+        PmOutput::of(laptop, &["status"]).await?.failure()?;
+
+        PmOutput::of(desk, &["logout"]).await?.success()?;
+        let output = PmOutput::of(desk, &["status"]).await?.failure()?;
+        assert!(
+            output.stderr.contains("you are not logged in"),
+            "{}",
+            output.stderr
+        );
+        dev.mark_passed();
+        Ok(())
+    }
 }

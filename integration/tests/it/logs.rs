@@ -57,57 +57,6 @@ async fn visit(dev: &DevProcess, path: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_search_merges_instances_and_versions_by_time() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let mut application = logging_app("shop")?;
-    deploy(&dev, &application).await?;
-    for path in ["/Page-1", "/page-2", "/other", "/page-3"] {
-        visit(&dev, path).await?;
-    }
-    let recent = lines(&dev, &[]).await?;
-    application.set("/application/logs", json!({"size": "1G", "age": "30d"}))?;
-    deploy(&dev, &application).await?;
-    dev.pm(&["restart", "shop"]).await?.success()?;
-    visit(&dev, "/page-4").await?;
-
-    let found = lines(&dev, &["--since", "yesterday", "--grep", "PAGE"]).await?;
-
-    assert_eq!(
-        texts(&recent),
-        ["saw /Page-1", "saw /page-2", "saw /other", "saw /page-3"]
-    );
-    assert_eq!(
-        texts(&found),
-        ["saw /Page-1", "saw /page-2", "saw /page-3", "saw /page-4"]
-    );
-    assert_eq!(found[0], recent[0]);
-    assert_eq!([&found[0]["version"], &found[3]["version"]], [1, 3]);
-    let plain = dev
-        .pm(&["logs", "shop", "--grep", "page", "-n", "3"])
-        .await?
-        .success()?;
-    assert!(
-        plain.stdout.starts_with("web.") && plain.stdout.lines().count() == 3,
-        "{plain:?}"
-    );
-    let timed = ["logs", "shop", "--grep", "page", "--timestamps"];
-    let timed = dev.pm(&timed).await?.success()?.stdout;
-    let times: Vec<_> = timed
-        .lines()
-        .filter_map(|line| line.split(' ').next())
-        .collect();
-    let period = lines(&dev, &["--since", times[1], "--until", times[2]]).await?;
-    assert_eq!(texts(&period), ["saw /page-2", "saw /other"]);
-    let instance = dev.instances("shop").await?[0].id;
-    let owner = dev
-        .data()
-        .join(format!("heart/instances/{instance}/log/owner.json"));
-    assert!(std::fs::read_to_string(owner)?.contains("\"bytes\":1073741824"));
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &logging_app("shop")?).await?;
@@ -169,4 +118,59 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
     }
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_search_merges_instances_and_versions_by_time() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let mut application = logging_app("shop")?;
+        deploy(&dev, &application).await?;
+        for path in ["/Page-1", "/page-2", "/other", "/page-3"] {
+            visit(&dev, path).await?;
+        }
+        let recent = lines(&dev, &[]).await?;
+        application.set("/application/logs", json!({"size": "1G", "age": "30d"}))?;
+        deploy(&dev, &application).await?;
+        dev.pm(&["restart", "shop"]).await?.success()?;
+        visit(&dev, "/page-4").await?;
+
+        let found = lines(&dev, &["--since", "yesterday", "--grep", "PAGE"]).await?;
+
+        assert_eq!(
+            texts(&recent),
+            ["saw /Page-1", "saw /page-2", "saw /other", "saw /page-3"]
+        );
+        assert_eq!(
+            texts(&found),
+            ["saw /Page-1", "saw /page-2", "saw /page-3", "saw /page-4"]
+        );
+        assert_eq!(found[0], recent[0]);
+        assert_eq!([&found[0]["version"], &found[3]["version"]], [1, 3]);
+        let plain = dev
+            .pm(&["logs", "shop", "--grep", "page", "-n", "3"])
+            .await?
+            .success()?;
+        assert!(
+            plain.stdout.starts_with("web.") && plain.stdout.lines().count() == 3,
+            "{plain:?}"
+        );
+        let timed = ["logs", "shop", "--grep", "page", "--timestamps"];
+        let timed = dev.pm(&timed).await?.success()?.stdout;
+        let times: Vec<_> = timed
+            .lines()
+            .filter_map(|line| line.split(' ').next())
+            .collect();
+        let period = lines(&dev, &["--since", times[1], "--until", times[2]]).await?;
+        assert_eq!(texts(&period), ["saw /page-2", "saw /other"]);
+        let instance = dev.instances("shop").await?[0].id;
+        let owner = dev
+            .data()
+            .join(format!("heart/instances/{instance}/log/owner.json"));
+        assert!(std::fs::read_to_string(owner)?.contains("\"bytes\":1073741824"));
+        dev.mark_passed();
+        Ok(())
+    }
 }

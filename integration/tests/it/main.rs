@@ -1,7 +1,7 @@
 //! End-to-end stories: what a user types, sends and sees, against a whole cluster on this machine.
+//!
+//! Tests in a module named `gate` or `soak` belong to that tier. All others run with `scripts/test --all`.
 
-#[cfg(test)]
-mod architecture;
 #[cfg(test)]
 mod bad_deployments;
 #[cfg(test)]
@@ -49,6 +49,8 @@ mod failures;
 #[cfg(test)]
 mod full_disk;
 #[cfg(test)]
+mod gate;
+#[cfg(test)]
 mod generated_client;
 #[cfg(test)]
 mod health;
@@ -56,8 +58,6 @@ mod health;
 mod hostile_packages;
 #[cfg(test)]
 mod images;
-#[cfg(test)]
-mod interfaces;
 #[cfg(test)]
 mod isolation;
 #[cfg(test)]
@@ -121,13 +121,9 @@ mod systemd;
 #[cfg(test)]
 mod templates;
 #[cfg(test)]
-mod test_runner;
-#[cfg(test)]
 mod toolchains;
 #[cfg(test)]
 mod typing;
-#[cfg(test)]
-mod upgrade;
 #[cfg(test)]
 mod visitor_health;
 #[cfg(test)]

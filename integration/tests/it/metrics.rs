@@ -48,30 +48,6 @@ fn selectors(alerts: &str) -> Vec<&str> {
         .collect()
 }
 
-#[test]
-fn every_alert_links_to_a_section_of_the_manual() -> Result<()> {
-    let alerts = shipped("packaging/prometheus/alerts.yml")?;
-    let links = values(&alerts, "manual");
-
-    ensure!(links.len() == values(&alerts, "alert").len(), "{links:?}");
-    for link in links {
-        let (page, anchor) = link.split_once('#').context("a section")?;
-        let page = shipped(page)?;
-        let headings = page.lines().filter_map(|line| line.strip_prefix("## "));
-        let anchors: Vec<String> = headings
-            .map(|heading| {
-                let words = heading.to_lowercase().replace(' ', "-");
-                words.replace(['.', ','], "")
-            })
-            .collect();
-        ensure!(
-            anchors.iter().any(|known| known == anchor),
-            "{link}: {anchors:?}"
-        );
-    }
-    Ok(())
-}
-
 /// A Prometheus that watches a cluster.
 struct Prometheus {
     url: String,
@@ -173,54 +149,6 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
     Ok(format!("{text}{names_job}"))
 }
 
-#[tokio::test]
-async fn prometheus_scrapes_a_cluster_and_alerts_when_a_machine_is_lost() -> Result<()> {
-    require(&[need::PROMETHEUS]);
-    let mut cluster = NamespaceCluster::start(&[ALL_ROLES, "heart,router"]).await?;
-    cluster.deploy(&TestApp::site(APPLICATION, "one")?).await?;
-    cluster.answers_through(&[1, 2], APPLICATION).await?;
-    let loads = [1, 2].map(|machine| cluster.load(machine, APPLICATION, 1));
-    let certified = cluster.pm(&["cert", "authority", "cluster"]).await?;
-    certified.success()?;
-
-    let prometheus = Prometheus::start(&cluster)?;
-
-    prometheus.shows(4, "up == 1").await?;
-    let alerts = shipped("packaging/prometheus/alerts.yml")?;
-    let selectors = selectors(&alerts);
-    ensure!(
-        selectors.len() >= values(&alerts, "alert").len(),
-        "{selectors:?}"
-    );
-    for selector in selectors {
-        let jobs = prometheus
-            .shows(2, &format!("count by (job) ({selector})"))
-            .await;
-        jobs.context("an alert looks at what is not there")?;
-    }
-    let buckets = "group by (__name__) ({__name__=~\"pm_.+_bucket\"})";
-    let last = buckets.replace("})", ",le=\"+Inf\"})");
-    prometheus
-        .shows(0, &format!("{buckets} unless {last}"))
-        .await?;
-    let durations = "sum by (job, le) (rate(pm_router_request_duration_seconds_bucket[1m]))";
-    // NaN is in no range.
-    let quantile = format!("histogram_quantile(0.99, {durations}) > 0 < 60");
-    prometheus.shows(2, &quantile).await?;
-    only_administrators_read_names(&prometheus).await?;
-
-    for load in loads {
-        load.stop().await.all_answered()?;
-    }
-    let firing =
-        "ALERTS{alertname=~\"PaasmakerNode(Silent|Down)\",alertstate=\"firing\",job=\"paasmaker\"}";
-    prometheus.shows(0, firing).await?;
-    cluster.kill_agent(2)?;
-    prometheus.shows(2, firing).await?;
-    cluster.mark_passed();
-    Ok(())
-}
-
 async fn only_administrators_read_names(prometheus: &Prometheus) -> Result<()> {
     for series in [
         // Requests to the API belong to no workspace.
@@ -242,4 +170,79 @@ async fn only_administrators_read_names(prometheus: &Prometheus) -> Result<()> {
     let exported = serde_json::to_string(&exported.context("Prometheus answers")?)?;
     ensure!(!exported.contains(APPLICATION), "{exported}");
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[test]
+    fn every_alert_links_to_a_section_of_the_manual() -> Result<()> {
+        let alerts = shipped("packaging/prometheus/alerts.yml")?;
+        let links = values(&alerts, "manual");
+
+        ensure!(links.len() == values(&alerts, "alert").len(), "{links:?}");
+        for link in links {
+            let (page, anchor) = link.split_once('#').context("a section")?;
+            let page = shipped(page)?;
+            let headings = page.lines().filter_map(|line| line.strip_prefix("## "));
+            let anchors: Vec<String> = headings
+                .map(|heading| {
+                    let words = heading.to_lowercase().replace(' ', "-");
+                    words.replace(['.', ','], "")
+                })
+                .collect();
+            ensure!(
+                anchors.iter().any(|known| known == anchor),
+                "{link}: {anchors:?}"
+            );
+        }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn prometheus_scrapes_a_cluster_and_alerts_when_a_machine_is_lost() -> Result<()> {
+        require(&[need::PROMETHEUS]);
+        let mut cluster = NamespaceCluster::start(&[ALL_ROLES, "heart,router"]).await?;
+        cluster.deploy(&TestApp::site(APPLICATION, "one")?).await?;
+        cluster.answers_through(&[1, 2], APPLICATION).await?;
+        let loads = [1, 2].map(|machine| cluster.load(machine, APPLICATION, 1));
+        let certified = cluster.pm(&["cert", "authority", "cluster"]).await?;
+        certified.success()?;
+
+        let prometheus = Prometheus::start(&cluster)?;
+
+        prometheus.shows(4, "up == 1").await?;
+        let alerts = shipped("packaging/prometheus/alerts.yml")?;
+        let selectors = selectors(&alerts);
+        ensure!(
+            selectors.len() >= values(&alerts, "alert").len(),
+            "{selectors:?}"
+        );
+        for selector in selectors {
+            let jobs = prometheus
+                .shows(2, &format!("count by (job) ({selector})"))
+                .await;
+            jobs.context("an alert looks at what is not there")?;
+        }
+        let buckets = "group by (__name__) ({__name__=~\"pm_.+_bucket\"})";
+        let last = buckets.replace("})", ",le=\"+Inf\"})");
+        prometheus
+            .shows(0, &format!("{buckets} unless {last}"))
+            .await?;
+        let durations = "sum by (job, le) (rate(pm_router_request_duration_seconds_bucket[1m]))";
+        // NaN is in no range.
+        let quantile = format!("histogram_quantile(0.99, {durations}) > 0 < 60");
+        prometheus.shows(2, &quantile).await?;
+        only_administrators_read_names(&prometheus).await?;
+
+        for load in loads {
+            load.stop().await.all_answered()?;
+        }
+        let firing = "ALERTS{alertname=~\"PaasmakerNode(Silent|Down)\",alertstate=\"firing\",job=\"paasmaker\"}";
+        prometheus.shows(0, firing).await?;
+        cluster.kill_agent(2)?;
+        prometheus.shows(2, firing).await?;
+        cluster.mark_passed();
+        Ok(())
+    }
 }

@@ -34,73 +34,6 @@ pub(crate) fn assert_has(output: &str, parts: &[&str]) {
 }
 
 #[tokio::test]
-async fn django_with_a_developers_settings_runs_and_keeps_its_data() -> Result<()> {
-    require(&[need::VENV, need::POSTGRES]);
-    let dev = DevProcess::start().await?;
-    let manage = format!(
-        "{CHOOSE_SETTINGS}import django.core.management as m\nm.execute_from_command_line()\n"
-    );
-    let wsgi = format!(
-        "{CHOOSE_SETTINGS}import django.core.wsgi as w\napplication = w.get_wsgi_application()\n"
-    );
-    let files = [
-        ("requirements.txt", "Django>=5.2,<5.3\npsycopg[binary]\n"),
-        ("manage.py", &manage),
-        ("shop/__init__.py", ""),
-        ("shop/wsgi.py", &wsgi),
-        ("shop/settings.py", include_str!("needs/settings.py")),
-        ("shop/urls.py", include_str!("needs/urls.py")),
-        ("styles/site.css", "p {}"),
-        ("a\n  nonsense: 1 #.py", "UPLOAD_FOLDER = 'media'"),
-    ];
-    let project = write(&dev, "shop", &files)?;
-
-    let refused = dev.pm(&["deploy", &project]).await?.failure()?.stderr;
-    assert_has(
-        &refused,
-        &[
-            "PARTNER_KEY (shop/settings.py:8)",
-            "`pm env set shop PARTNER_KEY REGION`",
-        ],
-    );
-    pm_line(&dev, "env set shop PARTNER_KEY=k").await?;
-    // The plan must use this database, and still keep the uploads.
-    pm_line(&dev, "service create shop main --plugin postgres").await?;
-
-    let mut shell = Command::new("bash");
-    shell
-        .env("XDG_CONFIG_HOME", dev.config_home())
-        .env("PM", integration::pm_program()?);
-    let on_terminal = r#"echo north | script --quiet --return --command '"$PM" deploy' /dev/null"#;
-    let output = typed(shell, project.as_ref(), on_terminal)
-        .await?
-        .success()?
-        .stdout;
-    assert_has(
-        &output,
-        &[
-            "shop/settings.py:9 needs REGION",
-            "keeping `uploads",
-            "debug mode",
-        ],
-    );
-
-    let host = DevProcess::host("shop");
-    assert_eq!(dev.get(&host, "/static/site.css").await?.text(), "p {}");
-    assert_eq!(dev.get(&host, "/?add=tea").await?.status, 200);
-    pm_line(&dev, "route access password shop ada <<< a long password").await?;
-    dev.pm(&["deploy", &project]).await?.success()?;
-    assert_eq!(dev.get(&host, "/static/site.css").await?.status, 401);
-    pm_line(&dev, "route access password shop ada --remove --yes").await?;
-    assert_eq!(body(&dev, "shop").await?, "north False tea tea.txt");
-    for (path, text) in files {
-        assert_eq!(fs::read_to_string(format!("{project}/{path}"))?, text);
-    }
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn a_port_that_only_the_first_start_shows_is_kept() -> Result<()> {
     require(&[need::NPM, need::ROOT, need::NFTABLES]);
     let dev = DevProcess::start().await?;
@@ -174,4 +107,76 @@ require('http').createServer(async (request, response) => {
     assert_eq!(body(&dev, "shop").await?, "1");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn django_with_a_developers_settings_runs_and_keeps_its_data() -> Result<()> {
+        require(&[need::VENV, need::POSTGRES]);
+        let dev = DevProcess::start().await?;
+        let manage = format!(
+            "{CHOOSE_SETTINGS}import django.core.management as m\nm.execute_from_command_line()\n"
+        );
+        let wsgi = format!(
+            "{CHOOSE_SETTINGS}import django.core.wsgi as w\napplication = w.get_wsgi_application()\n"
+        );
+        let files = [
+            ("requirements.txt", "Django>=5.2,<5.3\npsycopg[binary]\n"),
+            ("manage.py", &manage),
+            ("shop/__init__.py", ""),
+            ("shop/wsgi.py", &wsgi),
+            ("shop/settings.py", include_str!("needs/settings.py")),
+            ("shop/urls.py", include_str!("needs/urls.py")),
+            ("styles/site.css", "p {}"),
+            ("a\n  nonsense: 1 #.py", "UPLOAD_FOLDER = 'media'"),
+        ];
+        let project = write(&dev, "shop", &files)?;
+
+        let refused = dev.pm(&["deploy", &project]).await?.failure()?.stderr;
+        assert_has(
+            &refused,
+            &[
+                "PARTNER_KEY (shop/settings.py:8)",
+                "`pm env set shop PARTNER_KEY REGION`",
+            ],
+        );
+        pm_line(&dev, "env set shop PARTNER_KEY=k").await?;
+        // The plan must use this database, and still keep the uploads.
+        pm_line(&dev, "service create shop main --plugin postgres").await?;
+
+        let mut shell = Command::new("bash");
+        shell
+            .env("XDG_CONFIG_HOME", dev.config_home())
+            .env("PM", integration::pm_program()?);
+        let on_terminal =
+            r#"echo north | script --quiet --return --command '"$PM" deploy' /dev/null"#;
+        let output = typed(shell, project.as_ref(), on_terminal)
+            .await?
+            .success()?
+            .stdout;
+        assert_has(
+            &output,
+            &[
+                "shop/settings.py:9 needs REGION",
+                "keeping `uploads",
+                "debug mode",
+            ],
+        );
+
+        let host = DevProcess::host("shop");
+        assert_eq!(dev.get(&host, "/static/site.css").await?.text(), "p {}");
+        assert_eq!(dev.get(&host, "/?add=tea").await?.status, 200);
+        pm_line(&dev, "route access password shop ada <<< a long password").await?;
+        dev.pm(&["deploy", &project]).await?.success()?;
+        assert_eq!(dev.get(&host, "/static/site.css").await?.status, 401);
+        pm_line(&dev, "route access password shop ada --remove --yes").await?;
+        assert_eq!(body(&dev, "shop").await?, "north False tea tea.txt");
+        for (path, text) in files {
+            assert_eq!(fs::read_to_string(format!("{project}/{path}"))?, text);
+        }
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -184,57 +184,6 @@ async fn check_formats(receivers: &Receivers) -> Result<()> {
 }
 
 #[tokio::test]
-async fn failed_deployment_and_its_resolution_are_reported_in_every_format() -> Result<()> {
-    let receivers = Receivers::start("127.0.0.1").await?;
-    let dev = DevProcess::start().await?;
-    for name in ["shop", "blog"] {
-        deploy(&dev, &TestApp::site(name, "one")?).await?;
-    }
-    add_channels(&dev, &receivers).await?;
-
-    dev.pm(&["deploy", broken_app("shop")?.argument()?])
-        .await?
-        .failure()?;
-
-    check_formats(&receivers).await?;
-
-    deploy(&dev, &TestApp::site("shop", "two")?).await?;
-
-    let resolved: Notification =
-        serde_json::from_str(&receivers.wait_for("/webhook", "Resolved").await?.body)?;
-    ensure!(
-        resolved.is_over
-            && receivers.received_at("/webhook")[0]
-                .body
-                .contains(&resolved.cause),
-        "{resolved:?}"
-    );
-    ensure!(
-        receivers.received_at("/webhook").len() == 2 && receivers.received_at("/blog").is_empty()
-    );
-    dev.pm(&["notify", "test", "9"]).await?.success()?;
-    ensure!(receivers.received_at("/blog").len() == 1);
-    std::fs::write(receivers.outage_file(), "")?;
-    let refused = dev.pm(&["notify", "test", "9"]).await?.failure()?.stderr;
-    ensure!(refused.contains("responded with 503"), "{refused}");
-    let listed = dev
-        .pm(&["notify", "list", "--format", "json"])
-        .await?
-        .success()?;
-    ensure!(listed.json::<Vec<ChannelView>>()?.len() == 9);
-    let audit = dev.pm(&["audit"]).await?.success()?.stdout;
-    for text in [
-        listed.stdout,
-        audit,
-        std::fs::read_to_string(dev.data().join("pm.log"))?,
-    ] {
-        ensure!(!text.contains("s3cret"), "{text}");
-    }
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn email_uses_tls_and_authentication_and_server_replies_stay_private() -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
     let options = DevOptions {
@@ -331,4 +280,60 @@ async fn finished_deployment_reports_request_counts_during_the_switchover() -> R
     );
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn failed_deployment_and_its_resolution_are_reported_in_every_format() -> Result<()> {
+        let receivers = Receivers::start("127.0.0.1").await?;
+        let dev = DevProcess::start().await?;
+        for name in ["shop", "blog"] {
+            deploy(&dev, &TestApp::site(name, "one")?).await?;
+        }
+        add_channels(&dev, &receivers).await?;
+
+        dev.pm(&["deploy", broken_app("shop")?.argument()?])
+            .await?
+            .failure()?;
+
+        check_formats(&receivers).await?;
+
+        deploy(&dev, &TestApp::site("shop", "two")?).await?;
+
+        let resolved: Notification =
+            serde_json::from_str(&receivers.wait_for("/webhook", "Resolved").await?.body)?;
+        ensure!(
+            resolved.is_over
+                && receivers.received_at("/webhook")[0]
+                    .body
+                    .contains(&resolved.cause),
+            "{resolved:?}"
+        );
+        ensure!(
+            receivers.received_at("/webhook").len() == 2
+                && receivers.received_at("/blog").is_empty()
+        );
+        dev.pm(&["notify", "test", "9"]).await?.success()?;
+        ensure!(receivers.received_at("/blog").len() == 1);
+        std::fs::write(receivers.outage_file(), "")?;
+        let refused = dev.pm(&["notify", "test", "9"]).await?.failure()?.stderr;
+        ensure!(refused.contains("responded with 503"), "{refused}");
+        let listed = dev
+            .pm(&["notify", "list", "--format", "json"])
+            .await?
+            .success()?;
+        ensure!(listed.json::<Vec<ChannelView>>()?.len() == 9);
+        let audit = dev.pm(&["audit"]).await?.success()?.stdout;
+        for text in [
+            listed.stdout,
+            audit,
+            std::fs::read_to_string(dev.data().join("pm.log"))?,
+        ] {
+            ensure!(!text.contains("s3cret"), "{text}");
+        }
+        dev.mark_passed();
+        Ok(())
+    }
 }

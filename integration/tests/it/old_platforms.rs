@@ -26,52 +26,6 @@ const THIRTY_LOOPS: [(&str, &str); 5] = [
 ];
 
 #[tokio::test]
-async fn a_30loops_project_has_its_static_files_its_uploads_and_its_root() -> Result<()> {
-    require(&[need::VENV]);
-    let dev = DevProcess::start().await?;
-    let project = dev.directory().join("loops");
-    fs::create_dir_all(project.join("src"))?;
-    for (path, text) in THIRTY_LOOPS {
-        fs::write(project.join(path), text)?;
-    }
-    fs::set_permissions(
-        project.join("postinstall_all"),
-        std::os::unix::fs::PermissionsExt::from_mode(0o755),
-    )?;
-    let host = DevProcess::host("loops");
-
-    dev.pm(&["deploy", &project.to_string_lossy()])
-        .await?
-        .success()?;
-    dev.pm(&["restart", "loops"]).await?.success()?;
-
-    assert_eq!(dev.get(&host, "/").await?.text(), "application");
-    assert_eq!(
-        dev.get(&host, "/static/site.css").await?.text(),
-        "collected\n"
-    );
-    assert_eq!(
-        dev.get(&host, "/media/a.txt").await?.text(),
-        "upload\nupload\n"
-    );
-    assert_eq!(
-        dev.pm(&["run", "loops", "--", "pwd", "-P"])
-            .await?
-            .success()?
-            .stdout,
-        "/app/current/src\n"
-    );
-    let crons: Vec<serde_json::Value> = dev
-        .pm(&["cron", "list", "loops", "--format", "json"])
-        .await?
-        .success()?
-        .json()?;
-    assert_eq!(crons.len(), 1);
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn the_node_serves_only_the_named_directories() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::server("shop", "application")?;
@@ -103,4 +57,54 @@ async fn the_node_serves_only_the_named_directories() -> Result<()> {
     }
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_30loops_project_has_its_static_files_its_uploads_and_its_root() -> Result<()> {
+        require(&[need::VENV]);
+        let dev = DevProcess::start().await?;
+        let project = dev.directory().join("loops");
+        fs::create_dir_all(project.join("src"))?;
+        for (path, text) in THIRTY_LOOPS {
+            fs::write(project.join(path), text)?;
+        }
+        fs::set_permissions(
+            project.join("postinstall_all"),
+            std::os::unix::fs::PermissionsExt::from_mode(0o755),
+        )?;
+        let host = DevProcess::host("loops");
+
+        dev.pm(&["deploy", &project.to_string_lossy()])
+            .await?
+            .success()?;
+        dev.pm(&["restart", "loops"]).await?.success()?;
+
+        assert_eq!(dev.get(&host, "/").await?.text(), "application");
+        assert_eq!(
+            dev.get(&host, "/static/site.css").await?.text(),
+            "collected\n"
+        );
+        assert_eq!(
+            dev.get(&host, "/media/a.txt").await?.text(),
+            "upload\nupload\n"
+        );
+        assert_eq!(
+            dev.pm(&["run", "loops", "--", "pwd", "-P"])
+                .await?
+                .success()?
+                .stdout,
+            "/app/current/src\n"
+        );
+        let crons: Vec<serde_json::Value> = dev
+            .pm(&["cron", "list", "loops", "--format", "json"])
+            .await?
+            .success()?
+            .json()?;
+        assert_eq!(crons.len(), 1);
+        dev.mark_passed();
+        Ok(())
+    }
 }

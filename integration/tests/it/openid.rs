@@ -109,68 +109,72 @@ async fn request_approval(dev: &DevProcess) -> Result<String> {
     Ok(request.context("a request waits")?.number.to_string())
 }
 
-#[tokio::test]
-async fn users_log_in_with_openid_and_get_roles_from_their_groups() -> Result<()> {
-    require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
-    let modules = need::OIDC_PROVIDER.path();
-    let dev = DevProcess::start().await?;
-    let port = dev.router()?.port();
-    let console = format!("http://paasmaker.localhost:{port}");
-    let (_provider, issuer) = start_provider(&modules, &console).await?;
-    dev.pm(&["user", "provider", &issuer]).await?.success()?;
-    dev.pm(&["user", "role", "group:developers", "developer"])
-        .await?
-        .success()?;
-    let seen = |user: &str| {
-        let home = dev.directory().join(user);
-        async move { PmOutput::of(&home, &["user", "show"]).await?.success() }
-    };
+mod gate {
+    use super::*;
 
-    with_browser(&dev, "ada").await?.success()?;
-    let ada = seen("ada").await?.stdout;
-    assert!(
-        ada.contains("ada@example.com") && ada.contains("developer of everything"),
-        "{ada}"
-    );
-    let wiki = TestApp::site("wiki", "<h1>Handbook</h1>")?;
-    dev.pm(&["deploy", wiki.argument()?]).await?.success()?;
-    dev.pm(&["access", "login", "wiki"]).await?.success()?;
-    let wiki = format!("http://{}:{port}/?page=1", DevProcess::host("wiki"));
-    let request = request_approval(&dev).await?;
-    console::run_script("company", &dev, &[&console, &wiki, &request]).await?;
-    pm_line(&dev, END_PROTECTION).await?;
-    // Another device of hers, without a browser.
-    let (logged_in, output) = with_device(&dev, "ada").await?;
-    assert!(logged_in, "{output}");
+    #[tokio::test]
+    async fn users_log_in_with_openid_and_get_roles_from_their_groups() -> Result<()> {
+        require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
+        let modules = need::OIDC_PROVIDER.path();
+        let dev = DevProcess::start().await?;
+        let port = dev.router()?.port();
+        let console = format!("http://paasmaker.localhost:{port}");
+        let (_provider, issuer) = start_provider(&modules, &console).await?;
+        dev.pm(&["user", "provider", &issuer]).await?.success()?;
+        dev.pm(&["user", "role", "group:developers", "developer"])
+            .await?
+            .success()?;
+        let seen = |user: &str| {
+            let home = dev.directory().join(user);
+            async move { PmOutput::of(&home, &["user", "show"]).await?.success() }
+        };
 
-    // He is in no group that has a role, until he is invited.
-    let (logged_in, output) = with_device(&dev, "omar").await?;
-    assert!(
-        !logged_in && output.contains("has no role here"),
-        "{output}"
-    );
-    dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"])
-        .await?
-        .success()?;
-    let (logged_in, output) = with_device(&dev, "omar").await?;
-    assert!(logged_in, "{output}");
-    assert!(seen("omar").await?.stdout.contains("viewer of everything"));
+        with_browser(&dev, "ada").await?.success()?;
+        let ada = seen("ada").await?.stdout;
+        assert!(
+            ada.contains("ada@example.com") && ada.contains("developer of everything"),
+            "{ada}"
+        );
+        let wiki = TestApp::site("wiki", "<h1>Handbook</h1>")?;
+        dev.pm(&["deploy", wiki.argument()?]).await?.success()?;
+        dev.pm(&["access", "login", "wiki"]).await?.success()?;
+        let wiki = format!("http://{}:{port}/?page=1", DevProcess::host("wiki"));
+        let request = request_approval(&dev).await?;
+        console::run_script("company", &dev, &[&console, &wiki, &request]).await?;
+        pm_line(&dev, END_PROTECTION).await?;
+        // Another device of hers, without a browser.
+        let (logged_in, output) = with_device(&dev, "ada").await?;
+        assert!(logged_in, "{output}");
 
-    // Somebody who only says that he has her address.
-    let output = with_browser(&dev, "mallory").await?.failure()?.stderr;
-    assert!(
-        output.contains("has not verified the address `ada@example.com`")
-            || output.contains("`ada@example.com` already exists"),
-        "{output}"
-    );
+        // He is in no group that has a role, until he is invited.
+        let (logged_in, output) = with_device(&dev, "omar").await?;
+        assert!(
+            !logged_in && output.contains("has no role here"),
+            "{output}"
+        );
+        dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"])
+            .await?
+            .success()?;
+        let (logged_in, output) = with_device(&dev, "omar").await?;
+        assert!(logged_in, "{output}");
+        assert!(seen("omar").await?.stdout.contains("viewer of everything"));
 
-    // What her group may not do any more, she may not.
-    dev.pm(&["user", "role", "group:developers", "none"])
-        .await?
-        .success()?;
-    let home = dev.directory().join("ada");
-    let output = PmOutput::of(&home, &["status"]).await?.failure()?.stderr;
-    assert!(output.contains("has no role"), "{output}");
-    dev.mark_passed();
-    Ok(())
+        // Somebody who only says that he has her address.
+        let output = with_browser(&dev, "mallory").await?.failure()?.stderr;
+        assert!(
+            output.contains("has not verified the address `ada@example.com`")
+                || output.contains("`ada@example.com` already exists"),
+            "{output}"
+        );
+
+        // What her group may not do any more, she may not.
+        dev.pm(&["user", "role", "group:developers", "none"])
+            .await?
+            .success()?;
+        let home = dev.directory().join("ada");
+        let output = PmOutput::of(&home, &["status"]).await?.failure()?.stderr;
+        assert!(output.contains("has no role"), "{output}");
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -34,61 +34,6 @@ fn write(directory: &Path) -> Result<()> {
 }
 
 #[tokio::test]
-async fn procfile_is_enough_and_workers_stay_scaled_across_deployments() -> Result<()> {
-    require(&[need::VENV]);
-    let dev = DevProcess::start().await?;
-    let project = dev.directory().join("shop");
-    write(&project)?;
-    let deploy = ["deploy", &project.display().to_string()];
-
-    let output = dev.pm(&deploy).await?.success()?.stderr;
-
-    for part in [
-        "no manifest.yml",
-        "requirements.txt: python",
-        "Procfile:1: `web` runs",
-        "pm scale shop worker=1",
-        "released",
-    ] {
-        assert!(output.contains(part), "{part} is missing in {output}");
-    }
-    assert_eq!(body(&dev, "shop").await?, "a page");
-    let files = dev.get(&DevProcess::host("shop"), "/files").await?.text();
-    assert!(
-        files.contains("Procfile") && !files.contains("secret.log"),
-        "{files}"
-    );
-    assert_eq!(dev.instances("shop").await?.len(), 1);
-
-    let other = dev.directory().join("other/shop");
-    fs::create_dir_all(&other)?;
-    fs::write(other.join("index.html"), "another page")?;
-    let other = other.display().to_string();
-    let refused = dev.pm(&["deploy", &other]).await?.failure()?.stderr;
-    for part in ["another project", "/other/shop", "--name"] {
-        assert!(refused.contains(part), "{part} is missing in {refused}");
-    }
-    assert_eq!(body(&dev, "shop").await?, "a page");
-    let with_name = ["deploy", &other, "--name", "blog"];
-    dev.pm(&with_name).await?.success()?;
-    assert_eq!(body(&dev, "blog").await?, "another page");
-
-    dev.pm(&["scale", "shop", "worker=1"]).await?.success()?;
-    dev.pm(&deploy).await?.success()?;
-    eventually("the new worker works", || async {
-        let logs = dev.pm(&["logs", "shop", "--type", "worker"]).await.ok()?;
-        logs.success()
-            .ok()?
-            .stdout
-            .contains("at work")
-            .then_some(())
-    })
-    .await?;
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn manifest_written_by_pm_init_behaves_like_the_detected_one() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
@@ -287,4 +232,63 @@ async fn gitignore_leaves_out_neither_tracked_files_nor_access_rules() -> Result
     }
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn procfile_is_enough_and_workers_stay_scaled_across_deployments() -> Result<()> {
+        require(&[need::VENV]);
+        let dev = DevProcess::start().await?;
+        let project = dev.directory().join("shop");
+        write(&project)?;
+        let deploy = ["deploy", &project.display().to_string()];
+
+        let output = dev.pm(&deploy).await?.success()?.stderr;
+
+        for part in [
+            "no manifest.yml",
+            "requirements.txt: python",
+            "Procfile:1: `web` runs",
+            "pm scale shop worker=1",
+            "released",
+        ] {
+            assert!(output.contains(part), "{part} is missing in {output}");
+        }
+        assert_eq!(body(&dev, "shop").await?, "a page");
+        let files = dev.get(&DevProcess::host("shop"), "/files").await?.text();
+        assert!(
+            files.contains("Procfile") && !files.contains("secret.log"),
+            "{files}"
+        );
+        assert_eq!(dev.instances("shop").await?.len(), 1);
+
+        let other = dev.directory().join("other/shop");
+        fs::create_dir_all(&other)?;
+        fs::write(other.join("index.html"), "another page")?;
+        let other = other.display().to_string();
+        let refused = dev.pm(&["deploy", &other]).await?.failure()?.stderr;
+        for part in ["another project", "/other/shop", "--name"] {
+            assert!(refused.contains(part), "{part} is missing in {refused}");
+        }
+        assert_eq!(body(&dev, "shop").await?, "a page");
+        let with_name = ["deploy", &other, "--name", "blog"];
+        dev.pm(&with_name).await?.success()?;
+        assert_eq!(body(&dev, "blog").await?, "another page");
+
+        dev.pm(&["scale", "shop", "worker=1"]).await?.success()?;
+        dev.pm(&deploy).await?.success()?;
+        eventually("the new worker works", || async {
+            let logs = dev.pm(&["logs", "shop", "--type", "worker"]).await.ok()?;
+            logs.success()
+                .ok()?
+                .stdout
+                .contains("at work")
+                .then_some(())
+        })
+        .await?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -1,13 +1,10 @@
 //! The manual's commands are typed as they stand there, so they cannot rot.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, PmOutput, PortRange, default_timeout, eventually, pm_program};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use tokio::process::{Child, Command};
+use integration::{DevCluster, DevProcess};
+use nix::sys::signal::Signal;
 
 use crate::support::body;
 
@@ -63,42 +60,6 @@ fn shell_lines(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn cron_example_is_a_valid_manifest() -> Result<()> {
-    const BEFORE: &str = "\
-manifest: {format: 1}
-application: {name: chores}
-instances:
-  - name: web
-    runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
-";
-    let text = page("applications/crons.md")?;
-    let (_, rest) = text
-        .split_once("```yaml\n    crons:")
-        .context("the page has crons")?;
-    let (crons, _) = rest.split_once("```").context("and an end of them")?;
-    let manifest = format!("{BEFORE}    crons:{crons}");
-    let checked = common::manifest::parse(&manifest);
-    let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
-    assert!(checked.notices.is_empty(), "{:?}", checked.notices);
-    assert_eq!(checked.spec.instance_types[0].crons.len(), 2);
-    Ok(())
-}
-
-#[test]
-fn manifest_examples_are_valid() -> Result<()> {
-    for text in [parts()?.1, page("reference/manifest.md")?] {
-        let (_, rest) = text
-            .split_once("```yaml\nmanifest:")
-            .context("a page has a manifest")?;
-        let (manifest, _) = rest.split_once("```").context("and an end of it")?;
-        let checked = common::manifest::parse(&format!("manifest:{manifest}"));
-        let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
-        assert!(checked.notices.is_empty(), "{:?}", checked.notices);
-    }
-    Ok(())
-}
-
-#[test]
 fn samples_match_the_readme() -> Result<()> {
     let (_, text) = parts()?;
     let sample = |path: &str| std::fs::read_to_string(root().join("manifests").join(path));
@@ -144,104 +105,92 @@ fn the_signature_is_checked_as_the_sample_checks_it() -> Result<()> {
 }
 
 #[tokio::test]
-async fn tour_works_as_written() -> Result<()> {
-    let options = integration::DevOptions {
-        deploy: Some(root().join("manifests/hello")),
-        ..integration::DevOptions::default()
-    };
-    let dev = DevProcess::start_with(options).await?;
-    let text = parts()?.1 + &page("applications/crons.md")?;
-    let lines: Vec<String> = shell_lines(&text)
-        .into_iter()
-        .filter(|line| line.starts_with("pm "))
-        .collect();
-    assert!(lines.len() >= 8, "{lines:#?}");
-
-    for line in lines {
-        let arguments = typed(&line);
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        dev.pm(&arguments)
-            .await?
-            .success()
-            .with_context(|| format!("typing {line:?}"))?;
-    }
-
-    assert!(body(&dev, "guestbook").await?.contains("\"greeting\""));
-    dev.mark_passed();
-    Ok(())
-}
-
-/// A `scripts/dev-cluster` in a terminal of its own.
-struct DevCluster {
-    directory: tempfile::TempDir,
-    /// Held for as long as the cluster may use them.
-    _ports: PortRange,
-    child: Child,
-}
-
-impl DevCluster {
-    fn start(line: &str) -> Result<Self> {
-        let directory = tempfile::tempdir().context("making a directory for a cluster")?;
-        let ports = PortRange::take()?;
-        let first = *ports.ports().start();
-        let output = std::fs::File::create(directory.path().join("output"))?;
-        let mut words = line.split_whitespace();
-        let script = root().join(words.next().context("a script is typed")?);
-        let child = Command::new(script)
-            .args(words)
-            .env("PM_PROGRAM", pm_program()?)
-            .env("PM_CLUSTER_DIR", directory.path().join("cluster"))
-            .env("PM_CLUSTER_PORT", first.to_string())
-            .env("PM_CLUSTER_ROUTER_PORT", (first + 40).to_string())
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .spawn()
-            .context("starting the script")?;
-        Ok(Self {
-            directory,
-            _ports: ports,
-            child,
-        })
-    }
-
-    fn output(&self) -> String {
-        std::fs::read_to_string(self.directory.path().join("output")).unwrap_or_default()
-    }
-
-    /// Ctrl-C; gives the exit code.
-    async fn end(&mut self) -> Result<Option<i32>> {
-        let pid = self.child.id().context("the script runs")?;
-        kill(Pid::from_raw(i32::try_from(pid)?), Signal::SIGINT)?;
-        let ended = tokio::time::timeout(default_timeout(), self.child.wait()).await;
-        Ok(ended.context("the script ends")??.code())
-    }
-}
-
-#[tokio::test]
 async fn cluster_section_works_as_written() -> Result<()> {
     let (text, _) = parts()?;
     let mut lines = shell_lines(&text).into_iter();
     let script = lines.next().context("a cluster is started first")?;
-    let mut cluster = DevCluster::start(&script)?;
-    eventually("the cluster runs", || async {
-        cluster.output().contains("The cluster runs").then_some(())
-    })
-    .await
-    .with_context(|| cluster.output())?;
-    let config = cluster.directory.path().join("cluster/config");
+    let mut cluster = DevCluster::start(&script).await?;
 
     for line in lines {
         let arguments = typed(&line);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        PmOutput::of(&config, &arguments)
+        cluster
+            .pm(&arguments)
             .await?
             .success()
             .with_context(|| format!("typing {line:?}"))?;
     }
 
-    assert_eq!(cluster.end().await?, Some(130));
-    let leftovers = crate::support::processes_of(cluster.directory.path());
+    assert_eq!(cluster.end_by(Signal::SIGINT)?, Some(130));
+    let leftovers = crate::support::processes_of(cluster.directory());
     assert!(leftovers.is_empty(), "{leftovers:?}");
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[test]
+    fn cron_example_is_a_valid_manifest() -> Result<()> {
+        const BEFORE: &str = "\
+manifest: {format: 1}
+application: {name: chores}
+instances:
+  - name: web
+    runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
+";
+        let text = page("applications/crons.md")?;
+        let (_, rest) = text
+            .split_once("```yaml\n    crons:")
+            .context("the page has crons")?;
+        let (crons, _) = rest.split_once("```").context("and an end of them")?;
+        let manifest = format!("{BEFORE}    crons:{crons}");
+        let checked = common::manifest::parse(&manifest);
+        let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+        assert!(checked.notices.is_empty(), "{:?}", checked.notices);
+        assert_eq!(checked.spec.instance_types[0].crons.len(), 2);
+        Ok(())
+    }
+
+    #[test]
+    fn manifest_examples_are_valid() -> Result<()> {
+        for text in [parts()?.1, page("reference/manifest.md")?] {
+            let (_, rest) = text
+                .split_once("```yaml\nmanifest:")
+                .context("a page has a manifest")?;
+            let (manifest, _) = rest.split_once("```").context("and an end of it")?;
+            let checked = common::manifest::parse(&format!("manifest:{manifest}"));
+            let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+            assert!(checked.notices.is_empty(), "{:?}", checked.notices);
+        }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn tour_works_as_written() -> Result<()> {
+        let options = integration::DevOptions {
+            deploy: Some(root().join("manifests/hello")),
+            ..integration::DevOptions::default()
+        };
+        let dev = DevProcess::start_with(options).await?;
+        let text = parts()?.1 + &page("applications/crons.md")?;
+        let lines: Vec<String> = shell_lines(&text)
+            .into_iter()
+            .filter(|line| line.starts_with("pm "))
+            .collect();
+        assert!(lines.len() >= 8, "{lines:#?}");
+
+        for line in lines {
+            let arguments = typed(&line);
+            let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+            dev.pm(&arguments)
+                .await?
+                .success()
+                .with_context(|| format!("typing {line:?}"))?;
+        }
+
+        assert!(body(&dev, "guestbook").await?.contains("\"greeting\""));
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -45,36 +45,6 @@ impl MigratingApp {
 }
 
 #[tokio::test]
-async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let mut shop = MigratingApp::new(&dev, "shop")?;
-    let commands = ["echo \"migrated ${LEVEL:-none} in $PWD\" | tee -a $RECORD"];
-
-    let output = shop.deploy(&dev, &commands).await?.success()?;
-    assert!(output.stderr.contains("release"), "{}", output.stderr);
-    assert_eq!(shop.lines(), ["migrated none in /app"]);
-    dev.pm(&["restart", "shop"]).await?.success()?;
-    assert_eq!(shop.lines().len(), 1, "a restart is no release");
-    dev.pm(&["env", "set", "shop", "LEVEL=one"])
-        .await?
-        .success()?;
-    assert_eq!(shop.lines()[1], "migrated one in /app");
-    dev.pm(&["release", "rollback", "shop"]).await?.success()?;
-    assert_eq!(shop.lines().len(), 2, "going back runs nothing");
-
-    let before = dev.application("shop").await?.current;
-    let failed = shop.deploy(&dev, &["echo half", "no-such-program"]).await?;
-    let output = failed.failure()?.stderr;
-    for part in ["release", "no-such-program", "half"] {
-        assert!(output.contains(part), "{output}");
-    }
-    assert_eq!(dev.application("shop").await?.current, before);
-    assert_eq!(dev.get(&DevProcess::host("shop"), "/").await?.status, 200);
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn interrupted_migration_is_reported_and_not_rerun() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     let mut shop = MigratingApp::new(&dev, "slow")?;
@@ -181,4 +151,39 @@ async fn failure_before_and_stops_a_build_and_a_release_but_not_a_start() -> Res
     }
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing() -> Result<()>
+    {
+        let dev = DevProcess::start().await?;
+        let mut shop = MigratingApp::new(&dev, "shop")?;
+        let commands = ["echo \"migrated ${LEVEL:-none} in $PWD\" | tee -a $RECORD"];
+
+        let output = shop.deploy(&dev, &commands).await?.success()?;
+        assert!(output.stderr.contains("release"), "{}", output.stderr);
+        assert_eq!(shop.lines(), ["migrated none in /app"]);
+        dev.pm(&["restart", "shop"]).await?.success()?;
+        assert_eq!(shop.lines().len(), 1, "a restart is no release");
+        dev.pm(&["env", "set", "shop", "LEVEL=one"])
+            .await?
+            .success()?;
+        assert_eq!(shop.lines()[1], "migrated one in /app");
+        dev.pm(&["release", "rollback", "shop"]).await?.success()?;
+        assert_eq!(shop.lines().len(), 2, "going back runs nothing");
+
+        let before = dev.application("shop").await?.current;
+        let failed = shop.deploy(&dev, &["echo half", "no-such-program"]).await?;
+        let output = failed.failure()?.stderr;
+        for part in ["release", "no-such-program", "half"] {
+            assert!(output.contains(part), "{output}");
+        }
+        assert_eq!(dev.application("shop").await?.current, before);
+        assert_eq!(dev.get(&DevProcess::host("shop"), "/").await?.status, 200);
+        dev.mark_passed();
+        Ok(())
+    }
 }

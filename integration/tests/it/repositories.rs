@@ -293,69 +293,6 @@ async fn protected_application_outlives_the_preview_next_to_it() -> Result<()> {
 }
 
 #[tokio::test]
-async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let forge = Forge::start(&dev).await?;
-    let hook = connect(&dev, &forge, &["--pull-requests"]).await?;
-    dev.pm(&["env", "set", "shop", "PLACE=here"])
-        .await?
-        .success()?;
-    forge.push("idea", "an idea").await?;
-    let read = async |path: &str| {
-        let answer = dev.get("web.shop.shop-pr-7.localhost", path).await?;
-        anyhow::Ok((answer.status, answer.text()))
-    };
-
-    let from_fork = hook
-        .deliver("pull_request", &pull_request_event("opened", "eve/shop"))
-        .await?;
-    assert!(from_fork.1.contains("are not deployed"), "{}", from_fork.1);
-    let same_repo = hook
-        .deliver("pull_request", &pull_request_event("opened", "acme/shop"))
-        .await?;
-    assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
-    eventually("the preview asks for a login", || async {
-        (read("/").await.ok()?.0 == 401).then_some(())
-    })
-    .await?;
-    dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off"])
-        .await?
-        .success()?;
-    eventually("the idea can be looked at", || async {
-        (read("/").await.ok()? == (200, "an idea".to_owned())).then_some(())
-    })
-    .await?;
-    assert_eq!(read("/place").await?, (200, "here\n".to_owned()));
-    assert_eq!(body(&dev, "shop").await?, "first");
-
-    let closed = hook
-        .deliver("pull_request", &pull_request_event("closed", "acme/shop"))
-        .await?;
-    assert_eq!(closed.0, 202, "{}", closed.1);
-    let is_gone = || async {
-        let listed = dev.pm(&["workspace", "list"]).await.ok()?.success().ok()?;
-        (!listed.stdout.contains("shop-pr-7")).then_some(())
-    };
-    eventually("the workspace is gone", is_gone).await?;
-    assert_eq!(read("/").await?.0, 404);
-    assert_eq!(body(&dev, "shop").await?, "first");
-
-    // Nobody tells of its end when the repository is not connected any more.
-    hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop"))
-        .await?;
-    eventually("it is there again", || async {
-        (read("/").await.ok()?.0 == 401).then_some(())
-    })
-    .await?;
-    dev.pm(&["repository", "disconnect", "shop"])
-        .await?
-        .success()?;
-    eventually("the workspace is gone for good", is_gone).await?;
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn commit_yields_the_same_package_however_it_is_deployed() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
@@ -591,4 +528,71 @@ async fn failed_push_keeps_its_reason_however_long_its_plan_is() -> Result<()> {
     assert!(shown.contains("why: error: the table is locked"), "{shown}");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn pull_request_has_a_workspace_as_long_as_it_is_open() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let forge = Forge::start(&dev).await?;
+        let hook = connect(&dev, &forge, &["--pull-requests"]).await?;
+        dev.pm(&["env", "set", "shop", "PLACE=here"])
+            .await?
+            .success()?;
+        forge.push("idea", "an idea").await?;
+        let read = async |path: &str| {
+            let answer = dev.get("web.shop.shop-pr-7.localhost", path).await?;
+            anyhow::Ok((answer.status, answer.text()))
+        };
+
+        let from_fork = hook
+            .deliver("pull_request", &pull_request_event("opened", "eve/shop"))
+            .await?;
+        assert!(from_fork.1.contains("are not deployed"), "{}", from_fork.1);
+        let same_repo = hook
+            .deliver("pull_request", &pull_request_event("opened", "acme/shop"))
+            .await?;
+        assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
+        eventually("the preview asks for a login", || async {
+            (read("/").await.ok()?.0 == 401).then_some(())
+        })
+        .await?;
+        dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off"])
+            .await?
+            .success()?;
+        eventually("the idea can be looked at", || async {
+            (read("/").await.ok()? == (200, "an idea".to_owned())).then_some(())
+        })
+        .await?;
+        assert_eq!(read("/place").await?, (200, "here\n".to_owned()));
+        assert_eq!(body(&dev, "shop").await?, "first");
+
+        let closed = hook
+            .deliver("pull_request", &pull_request_event("closed", "acme/shop"))
+            .await?;
+        assert_eq!(closed.0, 202, "{}", closed.1);
+        let is_gone = || async {
+            let listed = dev.pm(&["workspace", "list"]).await.ok()?.success().ok()?;
+            (!listed.stdout.contains("shop-pr-7")).then_some(())
+        };
+        eventually("the workspace is gone", is_gone).await?;
+        assert_eq!(read("/").await?.0, 404);
+        assert_eq!(body(&dev, "shop").await?, "first");
+
+        // Nobody tells of its end when the repository is not connected any more.
+        hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop"))
+            .await?;
+        eventually("it is there again", || async {
+            (read("/").await.ok()?.0 == 401).then_some(())
+        })
+        .await?;
+        dev.pm(&["repository", "disconnect", "shop"])
+            .await?
+            .success()?;
+        eventually("the workspace is gone for good", is_gone).await?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -9,32 +9,6 @@ use crate::support::{body, deploy};
 const CONNECTIONS: usize = 8;
 
 #[tokio::test]
-async fn promote_and_rollback_lose_no_request() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let mut application = TestApp::site("hello", "one")?;
-    application.set("/instances/0/quantity", 2.into())?;
-    deploy(&dev, &application).await?;
-    let load = Load::start_unpaced(dev.router()?, &DevProcess::host("hello"), CONNECTIONS);
-    load.wait_for(500).await?;
-
-    application.file("site/index.html", "two")?;
-    deploy(&dev, &application).await?;
-    assert_eq!(body(&dev, "hello").await?, "two");
-    load.wait_for(1_000).await?;
-    dev.pm(&["rollback", "hello"]).await?.success()?;
-    assert_eq!(body(&dev, "hello").await?, "one");
-    load.wait_for(500).await?;
-
-    let tally = load.stop().await;
-    tally.all_answered()?;
-    assert!(tally.answered >= 2_000, "{tally:?}");
-    let seen: Vec<&str> = tally.bodies.keys().map(String::as_str).collect();
-    assert_eq!(seen, ["one", "two"]);
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn slow_requests_to_the_old_version_are_finished() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::server("slow", "one")?;

@@ -39,38 +39,6 @@ fn command(dev: &DevProcess, words: &[&str]) -> Result<Command> {
 }
 
 #[tokio::test]
-async fn command_gets_its_files_and_arguments_and_returns_its_exit_code() -> Result<()> {
-    let dev = deployed("desk").await?;
-    let home = dev.directory().join("config");
-    let set = ["env", "set", "desk", "API_KEY"];
-    PmOutput::with_input(&home, &set, "open-sesame-4711")
-        .await?
-        .success()?;
-
-    let script = "cat greeting; echo \"|$1|$API_KEY|\"; echo oh $API_KEY >&2; exit 3";
-    let words = ["run", "desk", "--", "sh", "-c", script, "sh", "a  b $HOME;"];
-    let output = dev.pm(&words).await?;
-
-    assert_eq!(output.code, Some(3), "{output:?}");
-    // A file gets what the program writes, and people do not see secrets.
-    let key = "open-sesame-4711";
-    assert_eq!(
-        output.stdout,
-        format!("hello from the package|a  b $HOME;|{key}|\n")
-    );
-    assert_eq!(output.stderr, "oh •••\n");
-    let missing = dev.pm(&["run", "desk", "--", "no-such-program"]).await?;
-    assert!(missing.failure()?.stderr.contains("no-such-program"));
-    let audit = dev.pm(&["audit", "desk"]).await?.success()?.stdout;
-    assert!(
-        audit.contains("ran `sh`") && !audit.contains("$HOME"),
-        "{audit}"
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
     let dev = deployed("pipe").await?;
     let (input_file, output_file) = (dev.directory().join("given"), dev.directory().join("taken"));
@@ -348,4 +316,40 @@ async fn exec_chooses_a_running_instance_by_application_and_type() -> Result<()>
     assert!(stopped.stderr.contains("pm run shop"), "{stopped:?}");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn command_gets_its_files_and_arguments_and_returns_its_exit_code() -> Result<()> {
+        let dev = deployed("desk").await?;
+        let home = dev.directory().join("config");
+        let set = ["env", "set", "desk", "API_KEY"];
+        PmOutput::with_input(&home, &set, "open-sesame-4711")
+            .await?
+            .success()?;
+
+        let script = "cat greeting; echo \"|$1|$API_KEY|\"; echo oh $API_KEY >&2; exit 3";
+        let words = ["run", "desk", "--", "sh", "-c", script, "sh", "a  b $HOME;"];
+        let output = dev.pm(&words).await?;
+
+        assert_eq!(output.code, Some(3), "{output:?}");
+        // A file gets what the program writes, and people do not see secrets.
+        let key = "open-sesame-4711";
+        assert_eq!(
+            output.stdout,
+            format!("hello from the package|a  b $HOME;|{key}|\n")
+        );
+        assert_eq!(output.stderr, "oh •••\n");
+        let missing = dev.pm(&["run", "desk", "--", "no-such-program"]).await?;
+        assert!(missing.failure()?.stderr.contains("no-such-program"));
+        let audit = dev.pm(&["audit", "desk"]).await?.success()?.stdout;
+        assert!(
+            audit.contains("ran `sh`") && !audit.contains("$HOME"),
+            "{audit}"
+        );
+        dev.mark_passed();
+        Ok(())
+    }
 }

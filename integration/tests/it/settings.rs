@@ -45,67 +45,6 @@ fn files_with(directory: &Path, text: &str, found: &mut Vec<String>) -> Result<(
 }
 
 #[tokio::test]
-async fn secret_reaches_the_application_without_leaking_to_files_or_logs() -> Result<()> {
-    let mut dev = DevProcess::start().await?;
-    let home = dev.directory().join("config");
-    let set = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
-    let output = set.await?.success()?;
-    assert!(
-        output.stdout.contains("next deployment"),
-        "{}",
-        output.stdout
-    );
-    let mut application = TestApp::command("keys", "python3 -u server.py %(port)d")?;
-    application.file("server.py", SERVER)?;
-    let commands = json!({ "commands": ["echo built with $API_KEY"] });
-    let commands = json!([{ "plugin": "paasmaker.prepare.shell", "parameters": commands }]);
-    application.set("/application/prepare", json!({ "commands": commands }))?;
-    let crons = json!([{ "runspec": "@yearly", "uri": "/" }]);
-    application.set("/instances/0/crons", crons)?;
-
-    let deployed = dev
-        .pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
-
-    let host = DevProcess::host("keys");
-    let answer = dev.get(&host, "/").await?;
-    assert_eq!(answer.text(), format!("{SECRET} no level"));
-    let logs = dev.pm(&["logs", "keys"]).await?.success()?.stdout;
-    assert!(logs.contains("told ••• no level"), "{logs}");
-    let build = dev.pm(&["job", "show", "1"]).await?.success()?.stdout;
-    for output in [&logs, &deployed.stderr, &build] {
-        assert!(!output.contains(SECRET), "{output}");
-    }
-    let listed = dev.pm(&["env", "list", "keys"]).await?.success()?.stdout;
-    assert!(
-        listed.contains("API_KEY") && !listed.contains(SECRET),
-        "{listed}"
-    );
-
-    // The same is no change, and a heart that begins anew knows it still.
-    let again = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
-    assert!(again.await?.success()?.stdout.contains("Nothing changed"));
-    let arguments = ["run", "keys", "--", "printenv", "PM_CRON_KEY"];
-    let cron_key = dev.pm(&arguments).await?.success()?.stdout;
-    assert_eq!(cron_key.trim().len(), 64);
-    dev.kill().await?;
-    let mut found = Vec::new();
-    files_with(&dev.data(), SECRET, &mut found)?;
-    files_with(&dev.data(), cron_key.trim(), &mut found)?;
-    ensure!(found.is_empty(), "the secret can be read in {found:?}");
-    dev.spawn()?;
-    dev.ready().await?;
-    dev.pm(&["restart", "keys"]).await?.success()?;
-    assert_eq!(
-        dev.get(&host, "/").await?.text(),
-        format!("{SECRET} no level")
-    );
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn settings_change_without_losing_requests_and_roll_back_with_their_release() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("level", "python3 -u server.py %(port)d")?;
@@ -199,4 +138,69 @@ async fn workspace_secrets_and_references_reach_the_application_and_are_listed()
     assert!(!removed.success()?.stdout.contains("API_KEY"));
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn secret_reaches_the_application_without_leaking_to_files_or_logs() -> Result<()> {
+        let mut dev = DevProcess::start().await?;
+        let home = dev.directory().join("config");
+        let set = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
+        let output = set.await?.success()?;
+        assert!(
+            output.stdout.contains("next deployment"),
+            "{}",
+            output.stdout
+        );
+        let mut application = TestApp::command("keys", "python3 -u server.py %(port)d")?;
+        application.file("server.py", SERVER)?;
+        let commands = json!({ "commands": ["echo built with $API_KEY"] });
+        let commands = json!([{ "plugin": "paasmaker.prepare.shell", "parameters": commands }]);
+        application.set("/application/prepare", json!({ "commands": commands }))?;
+        let crons = json!([{ "runspec": "@yearly", "uri": "/" }]);
+        application.set("/instances/0/crons", crons)?;
+
+        let deployed = dev
+            .pm(&["deploy", application.argument()?])
+            .await?
+            .success()?;
+
+        let host = DevProcess::host("keys");
+        let answer = dev.get(&host, "/").await?;
+        assert_eq!(answer.text(), format!("{SECRET} no level"));
+        let logs = dev.pm(&["logs", "keys"]).await?.success()?.stdout;
+        assert!(logs.contains("told ••• no level"), "{logs}");
+        let build = dev.pm(&["job", "show", "1"]).await?.success()?.stdout;
+        for output in [&logs, &deployed.stderr, &build] {
+            assert!(!output.contains(SECRET), "{output}");
+        }
+        let listed = dev.pm(&["env", "list", "keys"]).await?.success()?.stdout;
+        assert!(
+            listed.contains("API_KEY") && !listed.contains(SECRET),
+            "{listed}"
+        );
+
+        // The same is no change, and a heart that begins anew knows it still.
+        let again = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
+        assert!(again.await?.success()?.stdout.contains("Nothing changed"));
+        let arguments = ["run", "keys", "--", "printenv", "PM_CRON_KEY"];
+        let cron_key = dev.pm(&arguments).await?.success()?.stdout;
+        assert_eq!(cron_key.trim().len(), 64);
+        dev.kill().await?;
+        let mut found = Vec::new();
+        files_with(&dev.data(), SECRET, &mut found)?;
+        files_with(&dev.data(), cron_key.trim(), &mut found)?;
+        ensure!(found.is_empty(), "the secret can be read in {found:?}");
+        dev.spawn()?;
+        dev.ready().await?;
+        dev.pm(&["restart", "keys"]).await?.success()?;
+        assert_eq!(
+            dev.get(&host, "/").await?.text(),
+            format!("{SECRET} no level")
+        );
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -103,79 +103,6 @@ pub(crate) async fn push(
 }
 
 #[tokio::test]
-async fn push_deploys_and_is_rejected_if_its_build_fails() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let directory = repository(&dev).await?;
-    let program = integration::pm_program()?;
-    let mut add = Command::new(program);
-    add.args(["git", "remote", "shop"]).current_dir(&directory);
-    anyhow::ensure!(add.status().await?.success(), "no remote was added");
-
-    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(accepted && output.contains("promote"), "{output}");
-    assert_eq!(body(&dev, "shop").await?, "first");
-
-    let broken = MANIFEST.replace("date +%s%N > site/built", "echo no luck; false");
-    fs::write(directory.join("manifest.yml"), broken)?;
-    fs::write(directory.join("site/index.html"), "second")?;
-    commit(&directory, "Break the build").await?;
-    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(!accepted && output.contains("no luck"), "{output}");
-    assert_eq!(body(&dev, "shop").await?, "first");
-
-    // Another history in its place, which git only pushes by force.
-    fs::write(directory.join("manifest.yml"), MANIFEST)?;
-    git(&directory, &["add", "--all"]).await?;
-    git(
-        &directory,
-        &["commit", "--quiet", "--amend", "--message", "Mend it"],
-    )
-    .await?;
-    git(&directory, &["reset", "--quiet", "--soft", "HEAD~1"]).await?;
-    git(
-        &directory,
-        &["commit", "--quiet", "--amend", "--message", "Begin anew"],
-    )
-    .await?;
-    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(!accepted && output.contains("rejected"), "{output}");
-    let (accepted, output) = push(&dev, &directory, &["--force", "paasmaker", "main"]).await?;
-    assert!(accepted, "{output}");
-    assert_eq!(body(&dev, "shop").await?, "second");
-    git(&directory, &["tag", "--annotate", "v1", "--message", "One"]).await?;
-    let both = ["--follow-tags", "paasmaker", "main", "main:idea"];
-    let (_, output) = push(&dev, &directory, &both).await?;
-    assert!(
-        output.contains("does not deploy the branch `idea`"),
-        "{output}"
-    );
-    assert!(output.contains("* [new tag]"), "{output}");
-
-    // A colleague has deployed something that this repository does not know.
-    let other = dev.directory().join("other");
-    let from = directory.display().to_string();
-    git(dev.directory(), &["clone", "--quiet", &from, "other"]).await?;
-    fs::write(other.join("site/index.html"), "third")?;
-    commit(&other, "Paint it").await?;
-    dev.pm(&["deploy", &other.display().to_string()])
-        .await?
-        .success()?;
-    fs::write(directory.join("site/index.html"), "fourth")?;
-    commit(&directory, "Sweep it").await?;
-    let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-    assert!(
-        !accepted && output.contains("Paint it (by Clerk)"),
-        "{output}"
-    );
-    let replace = ["--push-option=replace", "paasmaker", "main"];
-    let (accepted, output) = push(&dev, &directory, &replace).await?;
-    assert!(accepted, "{output}");
-    assert_eq!(body(&dev, "shop").await?, "fourth");
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn deploying_an_archive_deploys_its_contents() -> Result<()> {
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
@@ -303,4 +230,81 @@ async fn large_files_of_a_pushed_commit_are_included() -> Result<()> {
     assert_eq!(answer.text(), "large");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn push_deploys_and_is_rejected_if_its_build_fails() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let directory = repository(&dev).await?;
+        let program = integration::pm_program()?;
+        let mut add = Command::new(program);
+        add.args(["git", "remote", "shop"]).current_dir(&directory);
+        anyhow::ensure!(add.status().await?.success(), "no remote was added");
+
+        let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+        assert!(accepted && output.contains("promote"), "{output}");
+        assert_eq!(body(&dev, "shop").await?, "first");
+
+        let broken = MANIFEST.replace("date +%s%N > site/built", "echo no luck; false");
+        fs::write(directory.join("manifest.yml"), broken)?;
+        fs::write(directory.join("site/index.html"), "second")?;
+        commit(&directory, "Break the build").await?;
+        let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+        assert!(!accepted && output.contains("no luck"), "{output}");
+        assert_eq!(body(&dev, "shop").await?, "first");
+
+        // Another history in its place, which git only pushes by force.
+        fs::write(directory.join("manifest.yml"), MANIFEST)?;
+        git(&directory, &["add", "--all"]).await?;
+        git(
+            &directory,
+            &["commit", "--quiet", "--amend", "--message", "Mend it"],
+        )
+        .await?;
+        git(&directory, &["reset", "--quiet", "--soft", "HEAD~1"]).await?;
+        git(
+            &directory,
+            &["commit", "--quiet", "--amend", "--message", "Begin anew"],
+        )
+        .await?;
+        let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+        assert!(!accepted && output.contains("rejected"), "{output}");
+        let (accepted, output) = push(&dev, &directory, &["--force", "paasmaker", "main"]).await?;
+        assert!(accepted, "{output}");
+        assert_eq!(body(&dev, "shop").await?, "second");
+        git(&directory, &["tag", "--annotate", "v1", "--message", "One"]).await?;
+        let both = ["--follow-tags", "paasmaker", "main", "main:idea"];
+        let (_, output) = push(&dev, &directory, &both).await?;
+        assert!(
+            output.contains("does not deploy the branch `idea`"),
+            "{output}"
+        );
+        assert!(output.contains("* [new tag]"), "{output}");
+
+        // A colleague has deployed something that this repository does not know.
+        let other = dev.directory().join("other");
+        let from = directory.display().to_string();
+        git(dev.directory(), &["clone", "--quiet", &from, "other"]).await?;
+        fs::write(other.join("site/index.html"), "third")?;
+        commit(&other, "Paint it").await?;
+        dev.pm(&["deploy", &other.display().to_string()])
+            .await?
+            .success()?;
+        fs::write(directory.join("site/index.html"), "fourth")?;
+        commit(&directory, "Sweep it").await?;
+        let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
+        assert!(
+            !accepted && output.contains("Paint it (by Clerk)"),
+            "{output}"
+        );
+        let replace = ["--push-option=replace", "paasmaker", "main"];
+        let (accepted, output) = push(&dev, &directory, &replace).await?;
+        assert!(accepted, "{output}");
+        assert_eq!(body(&dev, "shop").await?, "fourth");
+        dev.mark_passed();
+        Ok(())
+    }
 }

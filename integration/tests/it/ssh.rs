@@ -122,76 +122,6 @@ impl SshCluster {
 }
 
 #[tokio::test]
-async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
-    require(&[need::SSH]);
-    let cluster = SshCluster::open().await?;
-    let site = TestApp::site("site", "first")?;
-    let git = format!(
-        "git -C '{}' -c user.name=Ada -c user.email=ada@example.test",
-        site.argument()?
-    );
-
-    cluster.run(&format!("{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site")).await?;
-    ensure!(body(&cluster.dev, "site").await? == "first");
-    site.file("site/index.html", "second")?;
-    cluster
-        .run(&format!("{git} commit -qam two; {git} push ada:site main"))
-        .await?;
-    ensure!(body(&cluster.dev, "site").await? == "second");
-
-    let bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
-    cluster.run(bytes).await?;
-    let failed = cluster
-        .try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#)
-        .await?;
-    ensure!(
-        (failed.code, failed.stderr.trim()) == (Some(7), "a b;c"),
-        "{failed:?}"
-    );
-    let terminal = cluster
-        .run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh")
-        .await?;
-    ensure!(terminal.contains("42"), "{terminal}");
-    cluster
-        .run("ssh -tt ada run site -- test -t 0 -a -t 1")
-        .await?;
-    cluster
-        .run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster")
-        .await?;
-    cluster
-        .run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2")
-        .await?;
-    cluster.prints("ssh ada pm env list site", "COLOR").await?;
-    cluster.prints("ssh ada", "Usage: pm").await?;
-    for verb in VERBS {
-        cluster.run(&format!("ssh ada {verb}")).await?;
-    }
-
-    truncated_input_changes_nothing(&cluster).await?;
-
-    let data = cluster.dev.data().join("secrets.json");
-    for (line, reason) in [
-        (
-            format!("ssh ada env import site {}", data.display()),
-            "could not read",
-        ),
-        ("ssh ada agent".to_owned(), "which a session does not have"),
-        ("ssh ada shim".to_owned(), "unrecognized subcommand"),
-        (
-            "ssh ada cluster backup file.tar".to_owned(),
-            "would be deleted",
-        ),
-        ("ssh ada deploy site".to_owned(), "there is none"),
-        ("ssh ada delete site".to_owned(), "not a terminal"),
-    ] {
-        cluster.assert_refused(&line, reason).await?;
-    }
-    cluster.run("echo site | ssh -tt ada delete site").await?;
-    cluster.dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn projects_are_created_and_checked_over_ssh() -> Result<()> {
     require(&[need::SSH]);
     let cluster = SshCluster::open().await?;
@@ -406,4 +336,78 @@ async fn truncated_input_changes_nothing(cluster: &SshCluster) -> Result<()> {
     session.stdin(fs::File::open(cluster.dev.directory().join("half"))?);
     ensure!(session.stderr(Stdio::null()).status().await?.success());
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn verbs_work_over_ssh_in_pipes_and_on_a_terminal() -> Result<()> {
+        require(&[need::SSH]);
+        let cluster = SshCluster::open().await?;
+        let site = TestApp::site("site", "first")?;
+        let git = format!(
+            "git -C '{}' -c user.name=Ada -c user.email=ada@example.test",
+            site.argument()?
+        );
+
+        cluster.run(&format!("{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site")).await?;
+        ensure!(body(&cluster.dev, "site").await? == "first");
+        site.file("site/index.html", "second")?;
+        cluster
+            .run(&format!("{git} commit -qam two; {git} push ada:site main"))
+            .await?;
+        ensure!(body(&cluster.dev, "site").await? == "second");
+
+        let bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
+        cluster.run(bytes).await?;
+        let failed = cluster
+            .try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#)
+            .await?;
+        ensure!(
+            (failed.code, failed.stderr.trim()) == (Some(7), "a b;c"),
+            "{failed:?}"
+        );
+        let terminal = cluster
+            .run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh")
+            .await?;
+        ensure!(terminal.contains("42"), "{terminal}");
+        cluster
+            .run("ssh -tt ada run site -- test -t 0 -a -t 1")
+            .await?;
+        cluster
+            .run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster")
+            .await?;
+        cluster
+            .run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2")
+            .await?;
+        cluster.prints("ssh ada pm env list site", "COLOR").await?;
+        cluster.prints("ssh ada", "Usage: pm").await?;
+        for verb in VERBS {
+            cluster.run(&format!("ssh ada {verb}")).await?;
+        }
+
+        truncated_input_changes_nothing(&cluster).await?;
+
+        let data = cluster.dev.data().join("secrets.json");
+        for (line, reason) in [
+            (
+                format!("ssh ada env import site {}", data.display()),
+                "could not read",
+            ),
+            ("ssh ada agent".to_owned(), "which a session does not have"),
+            ("ssh ada shim".to_owned(), "unrecognized subcommand"),
+            (
+                "ssh ada cluster backup file.tar".to_owned(),
+                "would be deleted",
+            ),
+            ("ssh ada deploy site".to_owned(), "there is none"),
+            ("ssh ada delete site".to_owned(), "not a terminal"),
+        ] {
+            cluster.assert_refused(&line, reason).await?;
+        }
+        cluster.run("echo site | ssh -tt ada delete site").await?;
+        cluster.dev.mark_passed();
+        Ok(())
+    }
 }

@@ -5,16 +5,10 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
-use integration::{DevProcess, PmOutput, TestApp, default_timeout};
+use integration::{DevProcess, PmOutput, default_timeout};
 use tokio::process::Command;
 
-/// Types `pm deploy` and expects it to succeed.
-pub(crate) async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()> {
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()
-        .map(|_| ())
-}
+pub(crate) use integration::{body, deploy};
 
 /// Runs `pm` with the words of a line, and expects it to succeed. The text after ` <<< ` is its standard input.
 pub(crate) async fn pm_line(dev: &DevProcess, line: &str) -> Result<PmOutput> {
@@ -22,18 +16,6 @@ pub(crate) async fn pm_line(dev: &DevProcess, line: &str) -> Result<PmOutput> {
     let words: Vec<&str> = command.split_whitespace().collect();
     let output = PmOutput::with_input(&dev.config_home(), &words, input).await?;
     output.success().with_context(|| format!("pm {command}"))
-}
-
-/// What the application answers at `/` through the router.
-pub(crate) async fn body(dev: &DevProcess, application: &str) -> Result<String> {
-    let answer = dev.get(&DevProcess::host(application), "/").await?;
-    anyhow::ensure!(
-        answer.status == 200,
-        "status {}: {}",
-        answer.status,
-        answer.text()
-    );
-    Ok(answer.text())
 }
 
 /// Every process whose command line, environment or mounts name this directory, but for `pm dev` itself.

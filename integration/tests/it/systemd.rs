@@ -60,26 +60,30 @@ async fn boot(disk: &Path) -> Result<String> {
     run(&mut kernel).await
 }
 
-#[tokio::test]
-async fn soak_shutdown_stops_applications_while_the_network_is_up() -> Result<()> {
-    require(&[need::ROOT, need::DEBOOTSTRAP, need::USER_MODE_LINUX]);
-    let temp = tempfile::tempdir()?;
-    let disk = temp.path().join("disk");
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/systemd");
-    let mut install = Command::new("bash");
-    install.arg(sources.join("install.sh"));
-    run(install.args([&debian().await?, &pm_program()?, &disk])).await?;
+mod soak {
+    use super::*;
 
-    let first = boot(&disk).await?;
-    let second = boot(&disk).await?;
+    #[tokio::test]
+    async fn shutdown_stops_applications_while_the_network_is_up() -> Result<()> {
+        require(&[need::ROOT, need::DEBOOTSTRAP, need::USER_MODE_LINUX]);
+        let temp = tempfile::tempdir()?;
+        let disk = temp.path().join("disk");
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/systemd");
+        let mut install = Command::new("bash");
+        install.arg(sources.join("install.sh"));
+        run(install.args([&debian().await?, &pm_program()?, &disk])).await?;
 
-    ensure!(first.contains("the same process runs"), "{first}");
-    for expected in [
-        "got USR1, and the network is up",
-        "exited with code 0",
-        "restarts: 0",
-    ] {
-        ensure!(second.contains(expected), "{expected}: {second}");
+        let first = boot(&disk).await?;
+        let second = boot(&disk).await?;
+
+        ensure!(first.contains("the same process runs"), "{first}");
+        for expected in [
+            "got USR1, and the network is up",
+            "exited with code 0",
+            "restarts: 0",
+        ] {
+            ensure!(second.contains(expected), "{expected}: {second}");
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -72,35 +72,39 @@ async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn any_repository_is_a_template_and_runs_under_another_name() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let site = TestApp::site("site", "{{pm:greeting}}")?;
-    site.file(
-        "template.yml",
-        "questions:\r\n  - {name: greeting, default: 'Hello, {{pm:name}}'}\r\n",
-    )?;
-    git(
-        site.path(),
-        &["init", "--quiet", "--initial-branch", "main"],
-    )
-    .await?;
-    commit(site.path(), "Start").await?;
+mod gate {
+    use super::*;
 
-    let project = new(&dev, "mine", &[&format!("file://{}", site.argument()?)]).await?;
-    dev.pm(&["deploy", &project]).await?.success()?;
-    dev.pm(&["deploy", &project, "--as", "other"])
-        .await?
-        .success()?;
+    #[tokio::test]
+    async fn any_repository_is_a_template_and_runs_under_another_name() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let site = TestApp::site("site", "{{pm:greeting}}")?;
+        site.file(
+            "template.yml",
+            "questions:\r\n  - {name: greeting, default: 'Hello, {{pm:name}}'}\r\n",
+        )?;
+        git(
+            site.path(),
+            &["init", "--quiet", "--initial-branch", "main"],
+        )
+        .await?;
+        commit(site.path(), "Start").await?;
 
-    for name in ["mine", "other"] {
-        assert_eq!(
-            dev.get(&DevProcess::host(name), "/").await?.text(),
-            "Hello, mine"
-        );
+        let project = new(&dev, "mine", &[&format!("file://{}", site.argument()?)]).await?;
+        dev.pm(&["deploy", &project]).await?.success()?;
+        dev.pm(&["deploy", &project, "--as", "other"])
+            .await?
+            .success()?;
+
+        for name in ["mine", "other"] {
+            assert_eq!(
+                dev.get(&DevProcess::host(name), "/").await?.text(),
+                "Hello, mine"
+            );
+        }
+        assert!(!Path::new(&project).join(".git").exists());
+        assert!(new(&dev, "mine", &["static"]).await.is_err());
+        dev.mark_passed();
+        Ok(())
     }
-    assert!(!Path::new(&project).join(".git").exists());
-    assert!(new(&dev, "mine", &["static"]).await.is_err());
-    dev.mark_passed();
-    Ok(())
 }

@@ -45,22 +45,6 @@ const GOOD: [Case; 12] = [
 ];
 
 #[tokio::test]
-async fn soak_bad_releases_are_refused_or_rolled_back() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    run_all(&dev, &BAD).await?;
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
-async fn soak_good_releases_stay_although_they_look_bad() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    run_all(&dev, &GOOD).await?;
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn visitors_get_their_pages_without_a_health_check() -> Result<()> {
     let dev = DevProcess::start().await?;
     let names = [
@@ -194,4 +178,24 @@ async fn recognized_uploads_overlap_and_can_be_exempted_from_a_password() -> Res
     }
     dev.mark_passed();
     Ok(())
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn bad_releases_are_refused_or_rolled_back() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        run_all(&dev, &BAD).await?;
+        dev.mark_passed();
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn good_releases_stay_although_they_look_bad() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        run_all(&dev, &GOOD).await?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -101,67 +101,72 @@ async fn a_free_workspace_gives_its_applications_variables_machines_and_limits()
     Ok(())
 }
 
-#[tokio::test]
-async fn publish_carries_settings_data_and_domains_and_pulled_variables_work() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
-    let mut shop = TestApp::server("shop", "ready")?;
-    shop.set("/services", json!([{"name": "db", "plugin": POSTGRES}]))?
-        .set("/application/keep", json!(["uploads"]))?;
-    for command in [
-        "workspace create live",
-        "env set shop TOKEN --generate",
-        "env set shop MODE=test",
-        "--workspace live env set shop MODE=live",
-    ] {
-        pm(&dev, command).await?;
-    }
-    dev.pm(&["deploy", shop.argument()?]).await?.success()?;
-    pm(&dev, "domain add shop shop.example.com").await?;
-    let store = "echo photo > uploads/a; psql $DATABASE_URL -qc 'create table orders as select 42'";
-    dev.pm(&["run", "shop", "--", "sh", "-c", store])
-        .await?
-        .success()?;
-    let token = pm(&dev, "run shop -- printenv TOKEN").await?;
+mod gate {
+    use super::*;
 
-    assert!(
-        refusal(&dev, "publish shop --to live")
+    #[tokio::test]
+    async fn publish_carries_settings_data_and_domains_and_pulled_variables_work() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let dev = DevProcess::start().await?;
+        let mut shop = TestApp::server("shop", "ready")?;
+        shop.set("/services", json!([{"name": "db", "plugin": POSTGRES}]))?
+            .set("/application/keep", json!(["uploads"]))?;
+        for command in [
+            "workspace create live",
+            "env set shop TOKEN --generate",
+            "env set shop MODE=test",
+            "--workspace live env set shop MODE=live",
+        ] {
+            pm(&dev, command).await?;
+        }
+        dev.pm(&["deploy", shop.argument()?]).await?.success()?;
+        pm(&dev, "domain add shop shop.example.com").await?;
+        let store =
+            "echo photo > uploads/a; psql $DATABASE_URL -qc 'create table orders as select 42'";
+        dev.pm(&["run", "shop", "--", "sh", "-c", store])
             .await?
-            .contains("stops while its data is copied")
-    );
-    pm(&dev, "publish shop --to live --yes").await?;
+            .success()?;
+        let token = pm(&dev, "run shop -- printenv TOKEN").await?;
 
-    let live: Value =
-        serde_json::from_str(&dev.get("shop.example.com", "/environment").await?.text())?;
-    assert_eq!([&live["TOKEN"], &live["MODE"]], [token.trim(), "live"]);
-    assert_eq!(
-        pm(&dev, "--workspace live run shop -- cat uploads/a").await?,
-        "photo\n"
-    );
-    assert_eq!(pm(&dev, "run shop -- cat uploads/a").await?, "photo\n");
+        assert!(
+            refusal(&dev, "publish shop --to live")
+                .await?
+                .contains("stops while its data is copied")
+        );
+        pm(&dev, "publish shop --to live --yes").await?;
 
-    let file = dev.directory().join("pulled");
-    let mut pull = tokio::process::Command::new(pm_program()?);
-    pull.args(["--workspace", "live", "env", "pull", "shop"])
-        .arg(&file)
-        .env("XDG_CONFIG_HOME", dev.config_home());
-    let _tunnel = pull.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
-    let text = eventually("the file is written", || async {
-        fs::read_to_string(&file).ok()
-    })
-    .await?;
-    let url = text
-        .lines()
-        .find_map(|line| line.strip_prefix("DATABASE_URL="))
-        .context("it has the database")?;
-    assert_ne!(url, live["DATABASE_URL"]);
-    assert_eq!(
-        query(url.trim_matches('\''), "select * from orders")
-            .await
-            .as_deref(),
-        Some("42")
-    );
-    assert!(text.contains(token.trim()) && !text.contains("\nPATH="));
-    dev.mark_passed();
-    Ok(())
+        let live: Value =
+            serde_json::from_str(&dev.get("shop.example.com", "/environment").await?.text())?;
+        assert_eq!([&live["TOKEN"], &live["MODE"]], [token.trim(), "live"]);
+        assert_eq!(
+            pm(&dev, "--workspace live run shop -- cat uploads/a").await?,
+            "photo\n"
+        );
+        assert_eq!(pm(&dev, "run shop -- cat uploads/a").await?, "photo\n");
+
+        let file = dev.directory().join("pulled");
+        let mut pull = tokio::process::Command::new(pm_program()?);
+        pull.args(["--workspace", "live", "env", "pull", "shop"])
+            .arg(&file)
+            .env("XDG_CONFIG_HOME", dev.config_home());
+        let _tunnel = pull.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+        let text = eventually("the file is written", || async {
+            fs::read_to_string(&file).ok()
+        })
+        .await?;
+        let url = text
+            .lines()
+            .find_map(|line| line.strip_prefix("DATABASE_URL="))
+            .context("it has the database")?;
+        assert_ne!(url, live["DATABASE_URL"]);
+        assert_eq!(
+            query(url.trim_matches('\''), "select * from orders")
+                .await
+                .as_deref(),
+            Some("42")
+        );
+        assert!(text.contains(token.trim()) && !text.contains("\nPATH="));
+        dev.mark_passed();
+        Ok(())
+    }
 }

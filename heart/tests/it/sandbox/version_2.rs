@@ -37,29 +37,6 @@ cd "DIRECTORY"
 "TESTS" --test-threads 1 --nocapture --skip version_2 --skip killed FILTERS
 "#;
 
-#[test]
-fn cgroup_v2_also_isolates_applications() {
-    let ext4 = [
-        "mkfs.ext4",
-        "-q",
-        "-O",
-        "project,quota",
-        "-E",
-        "quotatype=prjquota",
-    ];
-    passes_in_guest(
-        &ext4,
-        &["security=apparmor"],
-        "--skip missing_controller sandbox::",
-    );
-}
-
-#[test]
-fn cgroup_v2_works_on_xfs_and_without_the_memory_controller() {
-    let filters = "missing_controller quota_projects";
-    passes_in_guest(&["mkfs.xfs", "-q"], &["cgroup_disable=memory"], filters);
-}
-
 /// Boots a kernel with these options and a disk that the command `mkfs` formats, and runs the matching tests there.
 fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
     require(&[
@@ -120,4 +97,31 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         printed.contains("test result: ok.") && !printed.contains("ok. 0 passed"),
         "{printed}"
     );
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn cgroup_v2_also_isolates_applications() {
+        let ext4 = [
+            "mkfs.ext4",
+            "-q",
+            "-O",
+            "project,quota",
+            "-E",
+            "quotatype=prjquota",
+        ];
+        passes_in_guest(
+            &ext4,
+            &["security=apparmor"],
+            "--skip missing_controller sandbox::",
+        );
+    }
+
+    #[test]
+    fn cgroup_v2_works_on_xfs_and_without_the_memory_controller() {
+        let filters = "missing_controller quota_projects";
+        passes_in_guest(&["mkfs.xfs", "-q"], &["cgroup_disable=memory"], filters);
+    }
 }

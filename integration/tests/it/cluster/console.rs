@@ -135,11 +135,6 @@ async fn open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
     miss_no_line(50).await
 }
 
-#[tokio::test]
-async fn soak_a_thousand_open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
-    miss_no_line(1000).await
-}
-
 async fn miss_no_line(count: u64) -> Result<()> {
     let roles = ["pacemaker", "pacemaker", "pacemaker", "heart,router"];
     let mut cluster = NamespaceCluster::start(&roles).await?;
@@ -189,4 +184,13 @@ async fn miss_no_line(count: u64) -> Result<()> {
     }
     cluster.mark_passed();
     Ok(())
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_thousand_open_pages_miss_no_line_when_pacemakers_die() -> Result<()> {
+        miss_no_line(1000).await
+    }
 }

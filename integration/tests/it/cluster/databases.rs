@@ -103,187 +103,190 @@ async fn run_approved(cluster: &NamespaceCluster, command: &[&str]) -> Result<()
     cluster.pm(command).await?.success().map(drop)
 }
 
-#[tokio::test]
-async fn soak_protected_database_returns_to_a_point_after_losing_its_machine() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let mut cluster = start().await?;
-    cluster
-        .deploy(&application("shop", POSTGRES, "true")?)
-        .await?;
-    let (machine, url) = server_location(&cluster).await?;
-    let client = cluster.client_of(machine % 3 + 1)?;
-    let shop = cluster.application("shop").await?.id;
-    let names = (shop, "db".parse()?);
-    let archived = async || {
-        client
-            .get(&ARCHIVE, names.clone(), &NoQuery {})
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn protected_database_returns_to_a_point_after_losing_its_machine() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let mut cluster = start().await?;
+        cluster
+            .deploy(&application("shop", POSTGRES, "true")?)
+            .await?;
+        let (machine, url) = server_location(&cluster).await?;
+        let client = cluster.client_of(machine % 3 + 1)?;
+        let shop = cluster.application("shop").await?.id;
+        let names = (shop, "db".parse()?);
+        let archived = async || {
+            client
+                .get(&ARCHIVE, names.clone(), &NoQuery {})
+                .await
+                .ok()?
+                .windows
+                .pop()
+        };
+        cluster
+            .pm(&["service", "backup", "shop", "db", "--every", "6h"])
+            .await?
+            .success()?;
+        eventually("the archive has begun", archived).await?;
+        query(&url, "CREATE TABLE orders AS SELECT 7")
             .await
-            .ok()?
-            .windows
-            .pop()
-    };
-    cluster
-        .pm(&["service", "backup", "shop", "db", "--every", "6h"])
-        .await?
-        .success()?;
-    eventually("the archive has begun", archived).await?;
-    query(&url, "CREATE TABLE orders AS SELECT 7")
-        .await
-        .context("the database answers")?;
-    protect_shop(&cluster).await?;
-    let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
-    cluster
-        .pm(&["run", "shop", "--", "sh", "-c", wreck])
-        .await?
-        .success()?;
-    // The second point makes the cluster archive the damage too.
-    cluster
-        .pm(&["run", "shop", "--", "true"])
-        .await?
-        .success()?;
-    let point = client.get(&VIEW, shop, &NoQuery {}).await?.points.remove(1);
-    eventually("the archive has both points", || async {
-        archived().await.filter(|window| window.until >= point.at)
-    })
-    .await?;
-
-    let node = cluster.node(machine)?.to_string();
-    cluster.lose_power(&[machine]).await?;
-    // An attempt before the cluster has given up the machine's instances fails, and uses up its approval.
-    eventually("the machine is removed", || async {
-        let output = cluster
-            .pm(&["node", "remove", &node, "--lose-data"])
-            .await
-            .ok()?;
-        if output.stderr.contains("/approvals/") {
-            approve(&client, PASSWORD).await.ok()?;
-        }
-        output
-            .success()
-            .inspect_err(|error| eprintln!("{error}"))
-            .ok()
-    })
-    .await?;
-    // This needs no approval if the first scheduled backup was complete before the loss.
-    run_approved(&cluster, &["protect", "shop", "--restore", "1", "--yes"]).await?;
-
-    eventually("another server has the order", || async {
-        let (_, url) = server_location(&cluster).await.ok()?;
-        (query(&url, "SELECT * FROM orders").await?.trim() == "7").then_some(())
-    })
-    .await?;
-    cluster.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
-async fn soak_database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()>
-{
-    require(&[need::POSTGRES]);
-    let mut cluster = start().await?;
-    cluster
-        .deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?)
+            .context("the database answers")?;
+        protect_shop(&cluster).await?;
+        let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
+        cluster
+            .pm(&["run", "shop", "--", "sh", "-c", wreck])
+            .await?
+            .success()?;
+        // The second point makes the cluster archive the damage too.
+        cluster
+            .pm(&["run", "shop", "--", "true"])
+            .await?
+            .success()?;
+        let point = client.get(&VIEW, shop, &NoQuery {}).await?.points.remove(1);
+        eventually("the archive has both points", || async {
+            archived().await.filter(|window| window.until >= point.at)
+        })
         .await?;
-    let (machine, url) = server_location(&cluster).await?;
-    let writer = Writer::start(&url).await?;
-    writer.wait_for_writes(5).await?;
 
-    // All machines, and only the one with the database comes back: no pacemaker leads.
-    cluster.lose_power(&[1, 2, 3]).await?;
-    cluster.restore_power(machine)?;
-    writer.wait_for_writes(5).await?;
-    for other in (1..=3).filter(|other| *other != machine) {
-        cluster.restore_power(other)?;
+        let node = cluster.node(machine)?.to_string();
+        cluster.lose_power(&[machine]).await?;
+        // An attempt before the cluster has given up the machine's instances fails, and uses up its approval.
+        eventually("the machine is removed", || async {
+            let output = cluster
+                .pm(&["node", "remove", &node, "--lose-data"])
+                .await
+                .ok()?;
+            if output.stderr.contains("/approvals/") {
+                approve(&client, PASSWORD).await.ok()?;
+            }
+            output
+                .success()
+                .inspect_err(|error| eprintln!("{error}"))
+                .ok()
+        })
+        .await?;
+        // This needs no approval if the first scheduled backup was complete before the loss.
+        run_approved(&cluster, &["protect", "shop", "--restore", "1", "--yes"]).await?;
+
+        eventually("another server has the order", || async {
+            let (_, url) = server_location(&cluster).await.ok()?;
+            (query(&url, "SELECT * FROM orders").await?.trim() == "7").then_some(())
+        })
+        .await?;
+        cluster.mark_passed();
+        Ok(())
     }
-    cluster.wait_all_joined().await?;
-    writer.finish().await?;
 
-    let (machine, url) = move_server(&cluster, machine, &url).await?;
+    #[tokio::test]
+    async fn database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let mut cluster = start().await?;
+        cluster
+            .deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?)
+            .await?;
+        let (machine, url) = server_location(&cluster).await?;
+        let writer = Writer::start(&url).await?;
+        writer.wait_for_writes(5).await?;
 
-    cluster
-        .pm(&["service", "backup", "shop"])
-        .await?
-        .success()?;
-    let count = "SELECT count(*) FROM writes";
-    let written = query(&url, count).await.context("the database answers")?;
-    cluster.lose_power(&[machine]).await?;
-    let node = cluster.node(machine)?.to_string();
-    let remove = ["node", "remove", &node];
-    let refused = cluster.pm(&remove).await?.failure()?.stderr;
-    let names_it = refused.contains("shop") && refused.contains("--lose-data");
-    assert!(names_it, "{refused}");
-    give_up(&cluster, &node).await?;
-    let output = cluster
-        .pm(&["cluster", "status"])
-        .await?
-        .completed()?
-        .stdout;
-    assert!(output.contains("`db` of `shop`"), "{output}");
+        // All machines, and only the one with the database comes back: no pacemaker leads.
+        cluster.lose_power(&[1, 2, 3]).await?;
+        cluster.restore_power(machine)?;
+        writer.wait_for_writes(5).await?;
+        for other in (1..=3).filter(|other| *other != machine) {
+            cluster.restore_power(other)?;
+        }
+        cluster.wait_all_joined().await?;
+        writer.finish().await?;
 
-    // The machine comes back after all.
-    cluster.pm(&["node", "readmit", &node]).await?.success()?;
-    cluster.restore_power(machine)?;
-    let (_, url) = eventually("the database has what it had", || async {
-        let found = server_location(&cluster).await.ok()?;
-        (query(&found.1, count).await.as_ref() == Some(&written)).then_some(found)
-    })
-    .await?;
+        let (machine, url) = move_server(&cluster, machine, &url).await?;
 
-    cluster.lose_power(&[machine]).await?;
-    give_up(&cluster, &node).await?;
-    cluster
-        .pm(&["service", "restore", "shop", "--yes"])
-        .await?
-        .success()?;
-    let (other, url) = eventually("the application is told of another server", || async {
-        let found = server_location(&cluster).await.ok()?;
-        (found.1 != url).then_some(found)
-    })
-    .await?;
-    assert_ne!(other, machine);
-    assert_eq!(query(&url, count).await, Some(written));
-    cluster.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
-async fn soak_database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let mut cluster = start().await?;
-    cluster
-        .deploy(&application("shop", POSTGRES, "true")?)
-        .await?;
-    let (machine, url) = server_location(&cluster).await?;
-    cluster.pm(&SCHEDULE).await?.success()?;
-    let archived = || async {
+        cluster
+            .pm(&["service", "backup", "shop"])
+            .await?
+            .success()?;
+        let count = "SELECT count(*) FROM writes";
+        let written = query(&url, count).await.context("the database answers")?;
+        cluster.lose_power(&[machine]).await?;
+        let node = cluster.node(machine)?.to_string();
+        let remove = ["node", "remove", &node];
+        let refused = cluster.pm(&remove).await?.failure()?.stderr;
+        let names_it = refused.contains("shop") && refused.contains("--lose-data");
+        assert!(names_it, "{refused}");
+        give_up(&cluster, &node).await?;
         let output = cluster
-            .pm(&["service", "show", "shop", "--format", "json"])
-            .await;
-        let output: serde_json::Value = output.ok()?.json().ok()?;
-        output["archive"]["windows"][0]["until"].as_u64()
-    };
-    eventually("the archive has begun", archived).await?;
-    let snapshot = Snapshot::between_writes(&url).await?;
-    eventually("the time is archived", || async {
-        (archived().await? >= snapshot.time.0).then_some(())
-    })
-    .await?;
+            .pm(&["cluster", "status"])
+            .await?
+            .completed()?
+            .stdout;
+        assert!(output.contains("`db` of `shop`"), "{output}");
 
-    cluster.lose_power(&[machine]).await?;
-    give_up(&cluster, &cluster.node(machine)?.to_string()).await?;
-    let time = snapshot.time.to_string();
-    let restore = ["service", "restore", "shop", "--to", &time, "--yes"];
-    cluster.pm(&restore).await?.success()?;
+        // The machine comes back after all.
+        cluster.pm(&["node", "readmit", &node]).await?.success()?;
+        cluster.restore_power(machine)?;
+        let (_, url) = eventually("the database has what it had", || async {
+            let found = server_location(&cluster).await.ok()?;
+            (query(&found.1, count).await.as_ref() == Some(&written)).then_some(found)
+        })
+        .await?;
 
-    let (other, url) = eventually("the application has another server", || async {
-        server_location(&cluster)
-            .await
-            .ok()
-            .filter(|found| found.1 != url)
-    })
-    .await?;
-    assert_ne!(other, machine);
-    assert!(snapshot.is_live(&url).await);
-    cluster.mark_passed();
-    Ok(())
+        cluster.lose_power(&[machine]).await?;
+        give_up(&cluster, &node).await?;
+        cluster
+            .pm(&["service", "restore", "shop", "--yes"])
+            .await?
+            .success()?;
+        let (other, url) = eventually("the application is told of another server", || async {
+            let found = server_location(&cluster).await.ok()?;
+            (found.1 != url).then_some(found)
+        })
+        .await?;
+        assert_ne!(other, machine);
+        assert_eq!(query(&url, count).await, Some(written));
+        cluster.mark_passed();
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let mut cluster = start().await?;
+        cluster
+            .deploy(&application("shop", POSTGRES, "true")?)
+            .await?;
+        let (machine, url) = server_location(&cluster).await?;
+        cluster.pm(&SCHEDULE).await?.success()?;
+        let archived = || async {
+            let output = cluster
+                .pm(&["service", "show", "shop", "--format", "json"])
+                .await;
+            let output: serde_json::Value = output.ok()?.json().ok()?;
+            output["archive"]["windows"][0]["until"].as_u64()
+        };
+        eventually("the archive has begun", archived).await?;
+        let snapshot = Snapshot::between_writes(&url).await?;
+        eventually("the time is archived", || async {
+            (archived().await? >= snapshot.time.0).then_some(())
+        })
+        .await?;
+
+        cluster.lose_power(&[machine]).await?;
+        give_up(&cluster, &cluster.node(machine)?.to_string()).await?;
+        let time = snapshot.time.to_string();
+        let restore = ["service", "restore", "shop", "--to", &time, "--yes"];
+        cluster.pm(&restore).await?.success()?;
+
+        let (other, url) = eventually("the application has another server", || async {
+            server_location(&cluster)
+                .await
+                .ok()
+                .filter(|found| found.1 != url)
+        })
+        .await?;
+        assert_ne!(other, machine);
+        assert!(snapshot.is_live(&url).await);
+        cluster.mark_passed();
+        Ok(())
+    }
 }

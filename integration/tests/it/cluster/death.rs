@@ -11,51 +11,6 @@ use super::{THREE, lasts, placements, servers};
 const SHORT: Duration = Duration::from_millis(1_500);
 
 #[tokio::test]
-async fn instances_of_a_disconnected_machine_are_replaced_and_get_traffic() -> Result<()> {
-    let cluster = NamespaceCluster::start(&THREE).await?;
-    cluster.deploy(&servers(3)?).await?;
-    // A follower, and then whoever leads.
-    for round in 0..2 {
-        let leader = cluster.leader().await?;
-        let dead = if round == 0 {
-            cluster.pacemakers_except(&[leader])[0]
-        } else {
-            leader
-        };
-        let alive = cluster.pacemakers_except(&[dead]);
-        cluster.answers_through(&alive, "web").await?;
-        let load = cluster.load(alive[0], "web", 2);
-        load.wait_for(50).await?;
-
-        let cut = Instant::now();
-        cluster.network.unplug(dead)?;
-        cluster.wait_for_exactly("web", 3, &[dead]).await?;
-        let replaced = cut.elapsed();
-        let tally = load.stop().await;
-        println!(
-            "round {round}: replaced after {replaced:?}; of {} requests meanwhile {} failed: {:?}",
-            tally.answered, tally.failed, tally.failures
-        );
-        // What was in flight to the dead machine was sent to another when it had left the table.
-        tally.all_answered()?;
-        let load = cluster.load(alive[0], "web", 2);
-        load.wait_for(200).await?;
-        load.stop().await.all_answered()?;
-
-        let mended = Instant::now();
-        cluster.network.plug(dead)?;
-        cluster.has_servers(3).await?;
-        println!(
-            "round {round}: exactly three {:?} after the return",
-            mended.elapsed()
-        );
-        cluster.answers_through(&[1, 2, 3], "web").await?;
-    }
-    cluster.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn short_network_outage_moves_no_instances() -> Result<()> {
     let cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
@@ -92,4 +47,53 @@ async fn instance_count_is_correct_after_a_paused_machine_resumes() -> Result<()
     cluster.answers_through(&[1, 2, 3], "web").await?;
     cluster.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn instances_of_a_disconnected_machine_are_replaced_and_get_traffic() -> Result<()> {
+        let cluster = NamespaceCluster::start(&THREE).await?;
+        cluster.deploy(&servers(3)?).await?;
+        // A follower, and then whoever leads.
+        for round in 0..2 {
+            let leader = cluster.leader().await?;
+            let dead = if round == 0 {
+                cluster.pacemakers_except(&[leader])[0]
+            } else {
+                leader
+            };
+            let alive = cluster.pacemakers_except(&[dead]);
+            cluster.answers_through(&alive, "web").await?;
+            let load = cluster.load(alive[0], "web", 2);
+            load.wait_for(50).await?;
+
+            let cut = Instant::now();
+            cluster.network.unplug(dead)?;
+            cluster.wait_for_exactly("web", 3, &[dead]).await?;
+            let replaced = cut.elapsed();
+            let tally = load.stop().await;
+            println!(
+                "round {round}: replaced after {replaced:?}; of {} requests meanwhile {} failed: {:?}",
+                tally.answered, tally.failed, tally.failures
+            );
+            // What was in flight to the dead machine was sent to another when it had left the table.
+            tally.all_answered()?;
+            let load = cluster.load(alive[0], "web", 2);
+            load.wait_for(200).await?;
+            load.stop().await.all_answered()?;
+
+            let mended = Instant::now();
+            cluster.network.plug(dead)?;
+            cluster.has_servers(3).await?;
+            println!(
+                "round {round}: exactly three {:?} after the return",
+                mended.elapsed()
+            );
+            cluster.answers_through(&[1, 2, 3], "web").await?;
+        }
+        cluster.mark_passed();
+        Ok(())
+    }
 }

@@ -16,49 +16,6 @@ const TOTAL_WRITES: usize = 900;
 const LONG: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn killing_leaders_loses_no_acknowledged_write() -> Result<()> {
-    let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
-    let rounds = rounds::<usize>(2, 5, 50);
-    let clients = clients(&cluster)?;
-    let mut records: Vec<Record> = Vec::new();
-    for round in 1..=rounds {
-        let leader = cluster.leader().await?;
-        let max_writes = TOTAL_WRITES / rounds;
-        // Of the writes of a short round, too, some begin after the kill.
-        let options = HistoryOptions {
-            writers: (max_writes / 4).clamp(1, 50),
-            ..HistoryOptions::burst(&format!("round-{round}"), max_writes)
-        };
-        let history = History::start(&clients, &options);
-        eventually("the burst is under way", || async {
-            (history.acknowledged() * 4 >= options.max_writes).then_some(())
-        })
-        .await?;
-
-        let killed = Instant::now();
-        cluster.kill_agent(leader)?;
-        history.wait_done().await?;
-        cluster
-            .leader_among(&cluster.pacemakers_except(&[leader]))
-            .await?;
-        cluster.start_agent(leader)?;
-        cluster.wait_all_joined().await?;
-
-        let record = history.stop().await;
-        println!(
-            "round {round}: the first write after the kill took {:?}",
-            record.first_after(killed)
-        );
-        records.push(record);
-    }
-    for record in records {
-        record.check(&clients).await?;
-    }
-    cluster.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
 async fn killing_all_pacemakers_during_a_burst_loses_no_acknowledged_write() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
@@ -139,4 +96,51 @@ pub(super) fn clients(cluster: &NamespaceCluster) -> Result<Vec<pacemaker_client
         .into_iter()
         .map(|machine| cluster.client_of(machine))
         .collect()
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn killing_leaders_loses_no_acknowledged_write() -> Result<()> {
+        let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
+        let rounds = rounds::<usize>(2, 5, 50);
+        let clients = clients(&cluster)?;
+        let mut records: Vec<Record> = Vec::new();
+        for round in 1..=rounds {
+            let leader = cluster.leader().await?;
+            let max_writes = TOTAL_WRITES / rounds;
+            // Of the writes of a short round, too, some begin after the kill.
+            let options = HistoryOptions {
+                writers: (max_writes / 4).clamp(1, 50),
+                ..HistoryOptions::burst(&format!("round-{round}"), max_writes)
+            };
+            let history = History::start(&clients, &options);
+            eventually("the burst is under way", || async {
+                (history.acknowledged() * 4 >= options.max_writes).then_some(())
+            })
+            .await?;
+
+            let killed = Instant::now();
+            cluster.kill_agent(leader)?;
+            history.wait_done().await?;
+            cluster
+                .leader_among(&cluster.pacemakers_except(&[leader]))
+                .await?;
+            cluster.start_agent(leader)?;
+            cluster.wait_all_joined().await?;
+
+            let record = history.stop().await;
+            println!(
+                "round {round}: the first write after the kill took {:?}",
+                record.first_after(killed)
+            );
+            records.push(record);
+        }
+        for record in records {
+            record.check(&clients).await?;
+        }
+        cluster.mark_passed();
+        Ok(())
+    }
 }

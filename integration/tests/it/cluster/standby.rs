@@ -244,50 +244,6 @@ async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Res
     shop.finish().await
 }
 
-/// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
-/// first one.
-#[tokio::test]
-async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
-    let mut shop = Shop::start(true).await?;
-    let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
-
-    // Both times outlast a lease.
-    let longest = if Tier::current() == Tier::Soak {
-        5_000
-    } else {
-        3_500
-    };
-    let count: u64 = rounds(2, 3, 200);
-
-    for seed in first..first + count {
-        let (primary, standby) = shop.synced_pair().await?;
-        let (mut random, started) = (fastrand::Rng::with_seed(seed), now());
-        print!("seed {seed}, primary {primary}, standby {standby}:");
-        for _ in 0..random.u8(2..=3) {
-            let machine =
-                [primary, primary, standby, standby, 6 - primary - standby][random.usize(..5)];
-            let others = [Fault::NoLeader, Fault::PartedFrom(machine % 3 + 1)];
-            let fault = random
-                .choice([&FAULTS[..], &others].concat())
-                .context("there are faults")?;
-            let time = [100, 500, 1_000, longest][random.usize(..4)];
-            print!(" {fault:?} on {machine} for {time} ms;");
-            shop.inject(machine, fault).await?;
-            lasts(Duration::from_millis(time)).await;
-        }
-        shop.repair()?;
-        shop.counts()
-            .await
-            .with_context(|| format!("seed {seed}"))?;
-
-        let history = shop.history()?;
-        println!(" outage {} ms", history.longest_outage(started));
-        history.check().with_context(|| format!("seed {seed}"))?;
-    }
-    shop.synced_pair().await?;
-    shop.finish().await
-}
-
 /// Causes faults, lets them last until the database serves or `limit` is over, and prints the outage.
 async fn measure(
     shop: &mut Shop,
@@ -311,99 +267,151 @@ async fn measure(
     shop.history()?.check().context(name.to_owned()).map(drop)
 }
 
-/// Prints the table in `docs/development/performance.md`.
-#[tokio::test]
-async fn soak_each_fault_causes_only_a_short_outage() -> Result<()> {
-    let mut shop = Shop::start(true).await?;
+mod gate {
+    use super::*;
 
-    for fault in FAULTS {
-        // After a failover in the first round, the last one hits the other machine.
-        for role in ["primary", "standby", "primary"] {
+    /// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
+    /// first one.
+    #[tokio::test]
+    async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
+        let mut shop = Shop::start(true).await?;
+        let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
+
+        // Both times outlast a lease.
+        let longest = if Tier::current() == Tier::Soak {
+            5_000
+        } else {
+            3_500
+        };
+        let count: u64 = rounds(2, 3, 200);
+
+        for seed in first..first + count {
             let (primary, standby) = shop.synced_pair().await?;
-            let machine = if role == "primary" { primary } else { standby };
+            let (mut random, started) = (fastrand::Rng::with_seed(seed), now());
+            print!("seed {seed}, primary {primary}, standby {standby}:");
+            for _ in 0..random.u8(2..=3) {
+                let machine =
+                    [primary, primary, standby, standby, 6 - primary - standby][random.usize(..5)];
+                let others = [Fault::NoLeader, Fault::PartedFrom(machine % 3 + 1)];
+                let fault = random
+                    .choice([&FAULTS[..], &others].concat())
+                    .context("there are faults")?;
+                let time = [100, 500, 1_000, longest][random.usize(..4)];
+                print!(" {fault:?} on {machine} for {time} ms;");
+                shop.inject(machine, fault).await?;
+                lasts(Duration::from_millis(time)).await;
+            }
+            shop.repair()?;
+            shop.counts()
+                .await
+                .with_context(|| format!("seed {seed}"))?;
+
+            let history = shop.history()?;
+            println!(" outage {} ms", history.longest_outage(started));
+            history.check().with_context(|| format!("seed {seed}"))?;
+        }
+        shop.synced_pair().await?;
+        shop.finish().await
+    }
+}
+
+mod soak {
+    use super::*;
+
+    /// Prints the table in `docs/development/performance.md`.
+    #[tokio::test]
+    async fn each_fault_causes_only_a_short_outage() -> Result<()> {
+        let mut shop = Shop::start(true).await?;
+
+        for fault in FAULTS {
+            // After a failover in the first round, the last one hits the other machine.
+            for role in ["primary", "standby", "primary"] {
+                let (primary, standby) = shop.synced_pair().await?;
+                let machine = if role == "primary" { primary } else { standby };
+                measure(
+                    &mut shop,
+                    &format!("{fault:?}, {role}"),
+                    &[(machine, fault)],
+                    None,
+                )
+                .await?;
+            }
+        }
+        let (primary, standby) = shop.synced_pair().await?;
+        measure(
+            &mut shop,
+            "parted",
+            &[(primary, Fault::PartedFrom(standby))],
+            None,
+        )
+        .await?;
+        measure(&mut shop, "no leader", &[(primary, Fault::NoLeader)], None).await?;
+        for role in ["primary", "standby"] {
+            let (primary, standby) = shop.synced_pair().await?;
+            let dead = if role == "primary" { primary } else { standby };
+            let faults = [(dead, Fault::NoLeader), (dead, Fault::PowerCut)];
             measure(
                 &mut shop,
-                &format!("{fault:?}, {role}"),
-                &[(machine, fault)],
-                None,
+                &format!("no leader and no {role} for 10 s"),
+                &faults,
+                Some(2 * LEASES_END),
             )
             .await?;
         }
-    }
-    let (primary, standby) = shop.synced_pair().await?;
-    measure(
-        &mut shop,
-        "parted",
-        &[(primary, Fault::PartedFrom(standby))],
-        None,
-    )
-    .await?;
-    measure(&mut shop, "no leader", &[(primary, Fault::NoLeader)], None).await?;
-    for role in ["primary", "standby"] {
+        // The machine stays off until the third one has a standby.
         let (primary, standby) = shop.synced_pair().await?;
-        let dead = if role == "primary" { primary } else { standby };
-        let faults = [(dead, Fault::NoLeader), (dead, Fault::PowerCut)];
-        measure(
-            &mut shop,
-            &format!("no leader and no {role} for 10 s"),
-            &faults,
-            Some(2 * LEASES_END),
-        )
-        .await?;
+        shop.inject(primary, Fault::PowerCut).await?;
+        let pair = shop.pair_where(|pair| pair.0 == standby).await?;
+        shop.repair()?;
+
+        assert_eq!(pair, (standby, 6 - primary - standby));
+        shop.cluster.wait_all_joined().await?;
+        shop.cluster
+            .wait_for_exactly("db.shop", 2, &[primary])
+            .await?;
+        shop.finish().await
     }
-    // The machine stays off until the third one has a standby.
-    let (primary, standby) = shop.synced_pair().await?;
-    shop.inject(primary, Fault::PowerCut).await?;
-    let pair = shop.pair_where(|pair| pair.0 == standby).await?;
-    shop.repair()?;
 
-    assert_eq!(pair, (standby, 6 - primary - standby));
-    shop.cluster.wait_all_joined().await?;
-    shop.cluster
-        .wait_for_exactly("db.shop", 2, &[primary])
+    #[tokio::test]
+    async fn rows_and_standby_survive_stopping_deleting_and_publishing() -> Result<()> {
+        let shop = Shop::start(true).await?;
+        let pm = async |line: &str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            shop.pm(&words).await.context(line.to_owned())
+        };
+        shop.sql("CREATE TABLE answers AS SELECT 42").await?;
+
+        for (change, undo) in [
+            ("stop shop", "start shop"),
+            ("delete shop --yes", "undelete shop"),
+        ] {
+            pm(change).await?;
+            pm(undo).await?;
+            shop.synced_pair().await?;
+            shop.counts().await?;
+            assert_eq!(shop.sql("TABLE answers").await?, "42", "{undo}");
+        }
+        pm("workspace create live").await?;
+        pm("publish shop --to live --yes").await?;
+
+        let query = "psql \"$DATABASE_URL\" -qAtc 'TABLE answers'";
+        let run = [
+            "--workspace",
+            "live",
+            "run",
+            "shop",
+            "--",
+            "sh",
+            "-c",
+            query,
+        ];
+        assert_eq!(shop.pm(&run).await?.trim(), "42");
+        eventually("the copy has a standby", || async {
+            let shown = pm("--workspace live service show shop").await.ok()?;
+            shown.find("is in sync")
+        })
         .await?;
-    shop.finish().await
-}
-
-#[tokio::test]
-async fn soak_rows_and_standby_survive_stopping_deleting_and_publishing() -> Result<()> {
-    let shop = Shop::start(true).await?;
-    let pm = async |line: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        shop.pm(&words).await.context(line.to_owned())
-    };
-    shop.sql("CREATE TABLE answers AS SELECT 42").await?;
-
-    for (change, undo) in [
-        ("stop shop", "start shop"),
-        ("delete shop --yes", "undelete shop"),
-    ] {
-        pm(change).await?;
-        pm(undo).await?;
-        shop.synced_pair().await?;
-        shop.counts().await?;
-        assert_eq!(shop.sql("TABLE answers").await?, "42", "{undo}");
+        shop.cluster.mark_passed();
+        Ok(())
     }
-    pm("workspace create live").await?;
-    pm("publish shop --to live --yes").await?;
-
-    let query = "psql \"$DATABASE_URL\" -qAtc 'TABLE answers'";
-    let run = [
-        "--workspace",
-        "live",
-        "run",
-        "shop",
-        "--",
-        "sh",
-        "-c",
-        query,
-    ];
-    assert_eq!(shop.pm(&run).await?.trim(), "42");
-    eventually("the copy has a standby", || async {
-        let shown = pm("--workspace live service show shop").await.ok()?;
-        shown.find("is in sync")
-    })
-    .await?;
-    shop.cluster.mark_passed();
-    Ok(())
 }

@@ -25,42 +25,6 @@ impl Admin {
     }
 }
 
-#[tokio::test]
-async fn cluster_comes_back_from_the_backup_that_the_manual_describes() -> Result<()> {
-    let mut admin = Admin::with_three_pacemakers().await?;
-    let site = TestApp::site("hello", "one")?;
-    admin.pm(&["deploy", site.argument()?]).await?.success()?;
-    admin.stop_one(1).await?;
-    let backup = admin.directory.path().join("paasmaker.tar.gz");
-    let backup = backup.to_str().context("the directory's name is UTF-8")?;
-    let parts = ["-czf", backup, "node.json", "tls", "pacemaker"];
-    tar(&admin.data(1), &parts)?;
-    admin.start(1)?;
-    admin.wait_for_voters(3).await?;
-
-    // All machines are lost, and one is put in place of the first.
-    admin.kill().await?;
-    for machine in 1..=3 {
-        super::stop_applications(&admin.data(machine));
-        host::remove_if_present(&admin.data(machine))?;
-    }
-    std::fs::create_dir(admin.data(1))?;
-    tar(&admin.data(1), &["-xzf", backup])?;
-    admin.recover(1, &["--yes"]).await?.success()?;
-    admin.start(1)?;
-
-    eventually("the application is served again", || async {
-        let answer = admin.get_body(1).await.ok()?;
-        (answer == "200 one").then_some(())
-    })
-    .await
-    .with_context(|| admin.logs())?;
-    site.file("site/index.html", "two")?;
-    admin.pm(&["deploy", site.argument()?]).await?.success()?;
-    assert_eq!(admin.get_body(1).await?, "200 two");
-    Ok(())
-}
-
 fn tar(directory: &Path, arguments: &[&str]) -> Result<()> {
     let output = std::process::Command::new("tar")
         .arg("-C")
@@ -127,4 +91,44 @@ async fn last_pacemaker_can_be_forced_to_continue_alone() -> Result<()> {
     let numbers: Vec<_> = numbers.iter().map(|node| node["id"].clone()).collect();
     assert_eq!(numbers, [json!(1), json!(3)], "{nodes}");
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn cluster_comes_back_from_the_backup_that_the_manual_describes() -> Result<()> {
+        let mut admin = Admin::with_three_pacemakers().await?;
+        let site = TestApp::site("hello", "one")?;
+        admin.pm(&["deploy", site.argument()?]).await?.success()?;
+        admin.stop_one(1).await?;
+        let backup = admin.directory.path().join("paasmaker.tar.gz");
+        let backup = backup.to_str().context("the directory's name is UTF-8")?;
+        let parts = ["-czf", backup, "node.json", "tls", "pacemaker"];
+        tar(&admin.data(1), &parts)?;
+        admin.start(1)?;
+        admin.wait_for_voters(3).await?;
+
+        // All machines are lost, and one is put in place of the first.
+        admin.kill().await?;
+        for machine in 1..=3 {
+            super::super::stop_applications(&admin.data(machine));
+            host::remove_if_present(&admin.data(machine))?;
+        }
+        std::fs::create_dir(admin.data(1))?;
+        tar(&admin.data(1), &["-xzf", backup])?;
+        admin.recover(1, &["--yes"]).await?.success()?;
+        admin.start(1)?;
+
+        eventually("the application is served again", || async {
+            let answer = admin.get_body(1).await.ok()?;
+            (answer == "200 one").then_some(())
+        })
+        .await
+        .with_context(|| admin.logs())?;
+        site.file("site/index.html", "two")?;
+        admin.pm(&["deploy", site.argument()?]).await?.success()?;
+        assert_eq!(admin.get_body(1).await?, "200 two");
+        Ok(())
+    }
 }

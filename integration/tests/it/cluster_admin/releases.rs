@@ -162,11 +162,6 @@ async fn first_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Resu
 }
 
 #[tokio::test]
-async fn soak_second_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-    check_interop(Released::SECOND).await
-}
-
-#[tokio::test]
 async fn third_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
     check_interop(Released::THIRD).await
 }
@@ -174,11 +169,6 @@ async fn third_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Resu
 #[tokio::test]
 async fn fourth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
     check_interop(Released::FOURTH).await
-}
-
-#[tokio::test]
-async fn fifth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-    check_interop(Released::FIFTH).await
 }
 
 async fn check_interop(released: Released) -> Result<()> {
@@ -378,4 +368,22 @@ async fn check_data_loads(released: Released) -> Result<()> {
     }
     admin.pm(&["restart", "guestbook"]).await?.success()?;
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn fifth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+        check_interop(Released::FIFTH).await
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn second_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+        check_interop(Released::SECOND).await
+    }
 }

@@ -38,25 +38,33 @@ async fn check(system: System, count: u8, (before, after): (&str, &str)) -> Resu
         .await
 }
 
-#[tokio::test]
-async fn python_node_and_postgres_outlive_the_programs_of_the_server() -> Result<()> {
-    check(System::Empty, 1, ("", "")).await
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn python_node_and_postgres_outlive_the_programs_of_the_server() -> Result<()> {
+        check(System::Empty, 1, ("", "")).await
+    }
 }
 
-#[tokio::test]
-async fn soak_every_language_runs_on_minimal_debian_12() -> Result<()> {
-    check(
-        System::Empty,
-        3,
-        (
-            OTHERS,
-            "new_node_needs_nothing restored_cluster_needs_nothing",
-        ),
-    )
-    .await
-}
+mod soak {
+    use super::*;
 
-#[tokio::test]
-async fn soak_every_language_runs_on_minimal_debian_13() -> Result<()> {
-    check(System::Debian13, 1, (OTHERS, "")).await
+    #[tokio::test]
+    async fn every_language_runs_on_minimal_debian_12() -> Result<()> {
+        check(
+            System::Empty,
+            3,
+            (
+                OTHERS,
+                "new_node_needs_nothing restored_cluster_needs_nothing",
+            ),
+        )
+        .await
+    }
+
+    #[tokio::test]
+    async fn every_language_runs_on_minimal_debian_13() -> Result<()> {
+        check(System::Debian13, 1, (OTHERS, "")).await
+    }
 }

@@ -43,22 +43,26 @@ async fn check(system: System, steps: &str, pattern: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn soak_every_recipe_runs_on_debian_12() -> Result<()> {
-    check(System::Empty, "", ".").await
-}
+mod soak {
+    use super::*;
 
-#[tokio::test]
-async fn soak_every_recipe_runs_on_debian_13() -> Result<()> {
-    check(System::Debian13, "", ".").await
-}
+    #[tokio::test]
+    async fn every_recipe_runs_on_debian_12() -> Result<()> {
+        check(System::Empty, "", ".").await
+    }
 
-#[tokio::test]
-async fn soak_recipes_from_debian_run_on_a_server_without_apt() -> Result<()> {
-    check(
-        System::Empty,
-        "become_another_system",
-        "^wordpress|^mediawiki",
-    )
-    .await
+    #[tokio::test]
+    async fn every_recipe_runs_on_debian_13() -> Result<()> {
+        check(System::Debian13, "", ".").await
+    }
+
+    #[tokio::test]
+    async fn recipes_from_debian_run_on_a_server_without_apt() -> Result<()> {
+        check(
+            System::Empty,
+            "become_another_system",
+            "^wordpress|^mediawiki",
+        )
+        .await
+    }
 }

@@ -35,25 +35,6 @@ async fn three_commands_give_a_django_application_and_a_console() -> Result<()> 
 }
 
 #[tokio::test]
-async fn soak_three_commands_work_on_minimal_debian_12() -> Result<()> {
-    let servers = rent(1, System::Empty).await?;
-    run(
-        &servers,
-        &format!("{README} build_an_image add_more_runtimes next_to_ufw next_to_firewalld"),
-    )
-    .await
-}
-
-#[tokio::test]
-async fn soak_three_commands_work_on_minimal_debian_13() -> Result<()> {
-    run(
-        &rent(1, System::Debian13).await?,
-        &format!("{README} build_an_image add_more_runtimes"),
-    )
-    .await
-}
-
-#[tokio::test]
 async fn ports_stay_closed_and_own_networks_work_through_reloads_and_reboots() -> Result<()> {
     let mut servers = rent(2, System::Empty).await?;
     let steps = "up_without_packages follow_advice only_public_ports_are_open own_network_works reload_firewall \
@@ -73,4 +54,27 @@ async fn ports_stay_closed_and_own_networks_work_through_reloads_and_reboots() -
     run(&servers, "clear_kernel").await?;
     servers.switch_on(&[1]).await?;
     run(&servers, "wait_for_shop only_public_ports_are_open").await
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn three_commands_work_on_minimal_debian_12() -> Result<()> {
+        let servers = rent(1, System::Empty).await?;
+        run(
+            &servers,
+            &format!("{README} build_an_image add_more_runtimes next_to_ufw next_to_firewalld"),
+        )
+        .await
+    }
+
+    #[tokio::test]
+    async fn three_commands_work_on_minimal_debian_13() -> Result<()> {
+        run(
+            &rent(1, System::Debian13).await?,
+            &format!("{README} build_an_image add_more_runtimes"),
+        )
+        .await
+    }
 }

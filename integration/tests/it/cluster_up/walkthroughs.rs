@@ -111,49 +111,53 @@ async fn run_with_approvals(servers: &Servers, command: &str) -> Result<()> {
     bail!("`{command}` needs more than two approvals")
 }
 
-#[tokio::test]
-async fn soak_project_goes_to_production_and_survives_a_dead_server() -> Result<()> {
-    require(&[need::POSTGRES, need::BUSYBOX]);
-    let servers = Servers::boot_with(4, System::WithPrograms).await?;
-    let shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
-    shop.file("index.html", "open")?;
-    servers
-        .run(&format!("cp -r {} shop", shop.argument()?))
-        .await?;
-    let sql = async |statement: &str| {
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn project_goes_to_production_and_survives_a_dead_server() -> Result<()> {
+        require(&[need::POSTGRES, need::BUSYBOX]);
+        let servers = Servers::boot_with(4, System::WithPrograms).await?;
+        let shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
+        shop.file("index.html", "open")?;
         servers
-            .run(&format!(
-                "pm run shop -- sh -c 'psql \"$DATABASE_URL\" -qAtc \"{statement}\"'"
-            ))
-            .await
-    };
-    let receivers = Receivers::start(&servers.network.observer().to_string()).await?;
+            .run(&format!("cp -r {} shop", shop.argument()?))
+            .await?;
+        let sql = async |statement: &str| {
+            servers
+                .run(&format!(
+                    "pm run shop -- sh -c 'psql \"$DATABASE_URL\" -qAtc \"{statement}\"'"
+                ))
+                .await
+        };
+        let receivers = Receivers::start(&servers.network.observer().to_string()).await?;
 
-    go_to_production(&servers, &receivers).await?;
-    sql("CREATE TABLE orders AS SELECT 4711 AS id").await?;
-    servers.network.cut_power(&[2])?;
-    receivers.wait_for("/hook", "is down").await?;
-    let hostname = format!("web.shop.default.{}", servers.hostname(1));
-    servers.serves(1, (&hostname, "/"), "open").await?;
-    eventually("the standby has taken over", || async {
-        sql("UPDATE orders SET id = id").await.ok()
-    })
-    .await?;
-    for command in commands(DEAD_SERVER) {
-        run_with_approvals(&servers, &command).await?;
-    }
+        go_to_production(&servers, &receivers).await?;
+        sql("CREATE TABLE orders AS SELECT 4711 AS id").await?;
+        servers.network.cut_power(&[2])?;
+        receivers.wait_for("/hook", "is down").await?;
+        let hostname = format!("web.shop.default.{}", servers.hostname(1));
+        servers.serves(1, (&hostname, "/"), "open").await?;
+        eventually("the standby has taken over", || async {
+            sql("UPDATE orders SET id = id").await.ok()
+        })
+        .await?;
+        for command in commands(DEAD_SERVER) {
+            run_with_approvals(&servers, &command).await?;
+        }
 
-    servers.serves(4, (&hostname, "/"), "open").await?;
-    assert!(sql("SELECT * FROM orders").await?.contains("4711"));
-    let status = || servers.run("pm cluster status");
-    if eventually("the cluster has no problem", || async {
-        status().await.ok()
-    })
-    .await
-    .is_err()
-    {
-        // Its error lists the problems.
-        status().await?;
+        servers.serves(4, (&hostname, "/"), "open").await?;
+        assert!(sql("SELECT * FROM orders").await?.contains("4711"));
+        let status = || servers.run("pm cluster status");
+        if eventually("the cluster has no problem", || async {
+            status().await.ok()
+        })
+        .await
+        .is_err()
+        {
+            // Its error lists the problems.
+            status().await?;
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -24,76 +24,80 @@ async fn start() -> Result<(DevProcess, String, String)> {
     Ok((dev, base, invitation))
 }
 
-#[tokio::test]
-async fn soak_administration_needs_only_a_browser() -> Result<()> {
-    require(&[need::KNOT]);
-    let (dev, base, invitation) = start().await?;
-    let (receivers, ports) = (Receivers::start("127.0.0.1").await?, PortRange::take()?);
-    let dns_port = *ports.ports().start();
-    let _name_server = dns::start_name_server(dev.directory(), dns_port)?;
-    let buckets = dev.directory().join("buckets");
-    fs::create_dir_all(buckets.join("backups"))?;
-    let servers = json!({
-        "bucket": format!("http://{}", bucket::serve_at(&buckets, Ipv4Addr::LOCALHOST).await?),
-        "accessKey": bucket::ACCESS_KEY,
-        "secretKey": bucket::SECRET,
-        "http": receivers.http,
-        "smtp": receivers.smtp,
-        "dns": format!("127.0.0.1:{dns_port}"),
-        "dnsKey": dns::KEY,
-    });
+mod soak {
+    use super::*;
 
-    run_script(
-        "administration",
-        &dev,
-        &[&base, &invitation, &servers.to_string()],
-    )
-    .await?;
+    #[tokio::test]
+    async fn administration_needs_only_a_browser() -> Result<()> {
+        require(&[need::KNOT]);
+        let (dev, base, invitation) = start().await?;
+        let (receivers, ports) = (Receivers::start("127.0.0.1").await?, PortRange::take()?);
+        let dns_port = *ports.ports().start();
+        let _name_server = dns::start_name_server(dev.directory(), dns_port)?;
+        let buckets = dev.directory().join("buckets");
+        fs::create_dir_all(buckets.join("backups"))?;
+        let servers = json!({
+            "bucket": format!("http://{}", bucket::serve_at(&buckets, Ipv4Addr::LOCALHOST).await?),
+            "accessKey": bucket::ACCESS_KEY,
+            "secretKey": bucket::SECRET,
+            "http": receivers.http,
+            "smtp": receivers.smtp,
+            "dns": format!("127.0.0.1:{dns_port}"),
+            "dnsKey": dns::KEY,
+        });
 
-    receivers.wait_for("ops@example.com", "").await?;
-    receivers.wait_for("/heartbeat", "").await?;
-    dev.mark_passed();
-    Ok(())
-}
+        run_script(
+            "administration",
+            &dev,
+            &[&base, &invitation, &servers.to_string()],
+        )
+        .await?;
 
-#[tokio::test]
-async fn soak_second_day_needs_only_a_browser() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let (dev, base, invitation) = start().await?;
-    let receivers = Receivers::start("127.0.0.1").await?;
-
-    run_script("second-day", &dev, &[&base, &invitation, &receivers.http]).await?;
-
-    ensure!(!receivers.received_at("/drain").is_empty());
-    dev.mark_passed();
-    Ok(())
-}
-
-#[tokio::test]
-async fn soak_images_and_repositories_need_only_a_browser() -> Result<()> {
-    let registry = Registry::start().await?;
-    for tag in ["1", "2"] {
-        let site = format!(
-            "FROM library/busybox:1\nRUN mkdir /srv && echo version {tag} >/srv/index.html\nEXPOSE 80\nCMD exec httpd -f -h /srv"
-        );
-        registry.push(&format!("library/site:{tag}"), &site).await?;
+        receivers.wait_for("ops@example.com", "").await?;
+        receivers.wait_for("/heartbeat", "").await?;
+        dev.mark_passed();
+        Ok(())
     }
-    let (dev, base, invitation) = start().await?;
-    let forge = Forge::start(&dev).await?;
-    fs::copy(
-        scripts_dir().join("app.py"),
-        forge.work_tree().join("serve.py"),
-    )?;
-    fs::remove_file(forge.work_tree().join("manifest.yml"))?;
-    forge.push("main", "Name no program").await?;
 
-    run_script(
-        "sources",
-        &dev,
-        &[&base, &invitation, &registry.host, &forge.url],
-    )
-    .await?;
+    #[tokio::test]
+    async fn second_day_needs_only_a_browser() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let (dev, base, invitation) = start().await?;
+        let receivers = Receivers::start("127.0.0.1").await?;
 
-    dev.mark_passed();
-    Ok(())
+        run_script("second-day", &dev, &[&base, &invitation, &receivers.http]).await?;
+
+        ensure!(!receivers.received_at("/drain").is_empty());
+        dev.mark_passed();
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn images_and_repositories_need_only_a_browser() -> Result<()> {
+        let registry = Registry::start().await?;
+        for tag in ["1", "2"] {
+            let site = format!(
+                "FROM library/busybox:1\nRUN mkdir /srv && echo version {tag} >/srv/index.html\nEXPOSE 80\nCMD exec httpd -f -h /srv"
+            );
+            registry.push(&format!("library/site:{tag}"), &site).await?;
+        }
+        let (dev, base, invitation) = start().await?;
+        let forge = Forge::start(&dev).await?;
+        fs::copy(
+            scripts_dir().join("app.py"),
+            forge.work_tree().join("serve.py"),
+        )?;
+        fs::remove_file(forge.work_tree().join("manifest.yml"))?;
+        forge.push("main", "Name no program").await?;
+
+        run_script(
+            "sources",
+            &dev,
+            &[&base, &invitation, &registry.host, &forge.url],
+        )
+        .await?;
+
+        dev.mark_passed();
+        Ok(())
+    }
 }

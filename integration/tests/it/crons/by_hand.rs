@@ -8,56 +8,6 @@ use serde_json::json;
 use super::{APP, MANUAL, check_matches, cron_run, history, list};
 use crate::support::deploy;
 
-#[tokio::test]
-async fn manual_cron_run_reports_its_outcome() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let mut receiver = Receiver::new(APP)?;
-    receiver
-        .cron("clean", MANUAL, "/ok?clean", &json!({ "method": "POST" }))?
-        .cron("flaky", MANUAL, "/flaky", &json!({ "retries": 1 }))?
-        .cron("late", MANUAL, "/slow?s=3", &json!({ "timeout": "1s" }))?
-        .cron("broken", MANUAL, "/fail", &json!({}))?;
-    deploy(&dev, receiver.application()).await?;
-
-    let output = cron_run(&dev, "clean").await?.success()?.stdout;
-    ensure!(output.contains("`web/clean` succeeded"), "{output}");
-    ensure!(output.contains("    | done: /ok?clean\n"), "{output}");
-    let run: CronRunView = super::json(&dev, &["cron", "run", APP, "web/clean"]).await?;
-    ensure!(run.trigger == CronTrigger::Manual, "{run:?}");
-    let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?;
-    let log = log.success()?.stdout;
-    ensure!(log.contains("200") && log.contains("text/plain"), "{log}");
-    ensure!(log.contains("\ndone: /ok?clean\n"), "{log}");
-
-    cron_run(&dev, "flaky").await?.success()?;
-    let output = cron_run(&dev, "late").await?.failure()?.stderr;
-    ensure!(output.contains("took too long"), "{output}");
-    let fails = receiver.calls_of("/fail")?.len();
-    ensure!(fails == 0, "{fails}");
-
-    let calls = receiver.calls()?;
-    for (cron, attempts, state) in [
-        ("clean", 1, CronRunState::Succeeded),
-        ("flaky", 2, CronRunState::Succeeded),
-        ("late", 1, CronRunState::TimedOut),
-    ] {
-        let runs = history(&dev, cron).await?;
-        ensure!(runs[0].state == state, "{runs:?}");
-        ensure!(runs[0].attempts == attempts, "{runs:?}");
-        for run in &runs {
-            check_matches(run, &calls)?;
-        }
-    }
-    repeated_failures_are_shown(&dev).await?;
-    unknown_names_are_refused(&dev).await?;
-
-    dev.pm(&["scale", APP, "web=0"]).await?.success()?;
-    let output = cron_run(&dev, "clean").await?.failure()?.stderr;
-    ensure!(output.contains("no instance"), "{output}");
-    dev.mark_passed();
-    Ok(())
-}
-
 async fn repeated_failures_are_shown(dev: &DevProcess) -> Result<()> {
     for _ in 0..2 {
         let output = cron_run(dev, "broken").await?.failure()?.stderr;
@@ -110,4 +60,58 @@ async fn unknown_names_are_refused(dev: &DevProcess) -> Result<()> {
     ensure!(output.contains("pm release promote idle"), "{output}");
     ensure!(idle.calls()?.is_empty(), "{:?}", idle.calls());
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn manual_cron_run_reports_its_outcome() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let mut receiver = Receiver::new(APP)?;
+        receiver
+            .cron("clean", MANUAL, "/ok?clean", &json!({ "method": "POST" }))?
+            .cron("flaky", MANUAL, "/flaky", &json!({ "retries": 1 }))?
+            .cron("late", MANUAL, "/slow?s=3", &json!({ "timeout": "1s" }))?
+            .cron("broken", MANUAL, "/fail", &json!({}))?;
+        deploy(&dev, receiver.application()).await?;
+
+        let output = cron_run(&dev, "clean").await?.success()?.stdout;
+        ensure!(output.contains("`web/clean` succeeded"), "{output}");
+        ensure!(output.contains("    | done: /ok?clean\n"), "{output}");
+        let run: CronRunView = super::super::json(&dev, &["cron", "run", APP, "web/clean"]).await?;
+        ensure!(run.trigger == CronTrigger::Manual, "{run:?}");
+        let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?;
+        let log = log.success()?.stdout;
+        ensure!(log.contains("200") && log.contains("text/plain"), "{log}");
+        ensure!(log.contains("\ndone: /ok?clean\n"), "{log}");
+
+        cron_run(&dev, "flaky").await?.success()?;
+        let output = cron_run(&dev, "late").await?.failure()?.stderr;
+        ensure!(output.contains("took too long"), "{output}");
+        let fails = receiver.calls_of("/fail")?.len();
+        ensure!(fails == 0, "{fails}");
+
+        let calls = receiver.calls()?;
+        for (cron, attempts, state) in [
+            ("clean", 1, CronRunState::Succeeded),
+            ("flaky", 2, CronRunState::Succeeded),
+            ("late", 1, CronRunState::TimedOut),
+        ] {
+            let runs = history(&dev, cron).await?;
+            ensure!(runs[0].state == state, "{runs:?}");
+            ensure!(runs[0].attempts == attempts, "{runs:?}");
+            for run in &runs {
+                check_matches(run, &calls)?;
+            }
+        }
+        repeated_failures_are_shown(&dev).await?;
+        unknown_names_are_refused(&dev).await?;
+
+        dev.pm(&["scale", APP, "web=0"]).await?.success()?;
+        let output = cron_run(&dev, "clean").await?.failure()?.stderr;
+        ensure!(output.contains("no instance"), "{output}");
+        dev.mark_passed();
+        Ok(())
+    }
 }

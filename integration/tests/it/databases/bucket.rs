@@ -120,77 +120,81 @@ pub(super) async fn keep_backups(dev: &DevProcess) -> Result<()> {
     stored.success().map(drop)
 }
 
-#[tokio::test]
-async fn only_backups_that_the_cluster_discarded_are_deleted_from_a_bucket() -> Result<()> {
-    let dev = DevProcess::start().await?;
-    let root = dev.directory().join("buckets");
-    fs::create_dir_all(root.join("backups"))?;
-    let port = serve(&root).await?.port();
-    let address = ["s3://backups/cluster", &format!("http://127.0.0.1:{port}")];
-    let typo = store(&dev, [address[0], &format!("localhost:{port}")], SECRET)
-        .await?
-        .failure()?
-        .stderr;
-    assert!(typo.contains("is not a URL such as"), "{typo}");
-    let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
-    assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
-    fs::create_dir(root.join("versioned"))?;
-    // X16
-    fs::create_dir(root.join("like-r2"))?;
-    for (url, keeps_versions) in [
-        ("s3://versioned", true),
-        ("s3://like-r2", false),
-        (address[0], false),
-    ] {
-        let output = store(&dev, [url, address[1]], SECRET)
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_backups_that_the_cluster_discarded_are_deleted_from_a_bucket() -> Result<()> {
+        let dev = DevProcess::start().await?;
+        let root = dev.directory().join("buckets");
+        fs::create_dir_all(root.join("backups"))?;
+        let port = serve(&root).await?.port();
+        let address = ["s3://backups/cluster", &format!("http://127.0.0.1:{port}")];
+        let typo = store(&dev, [address[0], &format!("localhost:{port}")], SECRET)
             .await?
-            .success()?
-            .stdout;
+            .failure()?
+            .stderr;
+        assert!(typo.contains("is not a URL such as"), "{typo}");
+        let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
+        assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
+        fs::create_dir(root.join("versioned"))?;
+        // X16
+        fs::create_dir(root.join("like-r2"))?;
+        for (url, keeps_versions) in [
+            ("s3://versioned", true),
+            ("s3://like-r2", false),
+            (address[0], false),
+        ] {
+            let output = store(&dev, [url, address[1]], SECRET)
+                .await?
+                .success()?
+                .stdout;
+            assert_eq!(
+                output.contains("lifecycle rule"),
+                keeps_versions,
+                "{output}"
+            );
+        }
+        let shop = counter_app()?;
+        deploy(&dev, &shop).await?;
+        let backup = ["service", "backup", "shop", "--format", "json"];
+        let created: Value = dev.pm(&backup).await?.success()?.json()?;
+        assert_eq!(created["number"], 1);
+
+        // One that was made after the copy of the state that goes on.
+        let backup_dir = root.join("backups/cluster");
+        let [first] = &files(&backup_dir)?[..] else {
+            anyhow::bail!("there is one object");
+        };
+        let lost = first.with_file_name("lost.gz");
+        fs::copy(first, &lost)?;
+        let object = lost.strip_prefix(&backup_dir)?.display().to_string();
+        let other_address = ["s3://backups/cluster/", &format!("http://localhost:{port}")];
+        let listed = store(&dev, other_address, SECRET).await?.success()?.stdout;
+        assert!(listed.contains(&object), "{listed}");
+        let give_up = ["service", "backup", "shop", "--delete", "1"];
+        dev.pm(&give_up).await?.success()?;
+        dev.pm(&backup).await?.success()?;
+        eventually("the first backup is deleted", || async {
+            (!first.exists()).then_some(())
+        })
+        .await?;
         assert_eq!(
-            output.contains("lifecycle rule"),
-            keeps_versions,
-            "{output}"
+            files(&backup_dir)?.len(),
+            2,
+            "the second one and the lost one"
         );
+
+        let adopt = [&backup[..], &["--adopt", &object]].concat();
+        let adopted: Value = dev.pm(&adopt).await?.success()?.json()?;
+        assert_eq!(adopted["number"], 3);
+        deploy(&dev, &shop).await?;
+        assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
+        let restore = ["service", "restore", "shop", "--backup", "3", "--yes"];
+        dev.pm(&restore).await?.success()?;
+        // What the backup has, and the start after the restore.
+        assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
+        dev.mark_passed();
+        Ok(())
     }
-    let shop = counter_app()?;
-    deploy(&dev, &shop).await?;
-    let backup = ["service", "backup", "shop", "--format", "json"];
-    let created: Value = dev.pm(&backup).await?.success()?.json()?;
-    assert_eq!(created["number"], 1);
-
-    // One that was made after the copy of the state that goes on.
-    let backup_dir = root.join("backups/cluster");
-    let [first] = &files(&backup_dir)?[..] else {
-        anyhow::bail!("there is one object");
-    };
-    let lost = first.with_file_name("lost.gz");
-    fs::copy(first, &lost)?;
-    let object = lost.strip_prefix(&backup_dir)?.display().to_string();
-    let other_address = ["s3://backups/cluster/", &format!("http://localhost:{port}")];
-    let listed = store(&dev, other_address, SECRET).await?.success()?.stdout;
-    assert!(listed.contains(&object), "{listed}");
-    let give_up = ["service", "backup", "shop", "--delete", "1"];
-    dev.pm(&give_up).await?.success()?;
-    dev.pm(&backup).await?.success()?;
-    eventually("the first backup is deleted", || async {
-        (!first.exists()).then_some(())
-    })
-    .await?;
-    assert_eq!(
-        files(&backup_dir)?.len(),
-        2,
-        "the second one and the lost one"
-    );
-
-    let adopt = [&backup[..], &["--adopt", &object]].concat();
-    let adopted: Value = dev.pm(&adopt).await?.success()?.json()?;
-    assert_eq!(adopted["number"], 3);
-    deploy(&dev, &shop).await?;
-    assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
-    let restore = ["service", "restore", "shop", "--backup", "3", "--yes"];
-    dev.pm(&restore).await?.success()?;
-    // What the backup has, and the start after the restore.
-    assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
-    dev.mark_passed();
-    Ok(())
 }

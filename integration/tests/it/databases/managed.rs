@@ -121,49 +121,6 @@ async fn readme_sample_gets_a_database_with_a_single_command() -> Result<()> {
     Ok(())
 }
 
-/// Where nobody offers a server, the one that the manifest of 2013 asks for is the cluster's own.
-#[tokio::test]
-async fn backups_are_made_and_restored() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
-    let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
-    deploy(&dev, &shop).await?;
-    let output = dev
-        .pm(&["service", "backup", "shop"])
-        .await?
-        .success()?
-        .stdout;
-    assert!(output.contains("Made backup 1 of `db`"), "{output}");
-    let url = url(&dev, "DATABASE_URL").await?;
-    let changed = query(
-        &url,
-        "INSERT INTO starts DEFAULT VALUES; CREATE TABLE other (a int)",
-    )
-    .await;
-    ensure!(changed.is_some(), "the database takes changes");
-
-    let restore = ["service", "restore", "shop", "db", "--yes"];
-    dev.pm(&restore).await?.success()?;
-
-    let found = query(&url, "SELECT count(*) FROM starts").await;
-    assert_eq!(found.as_deref(), Some("1"));
-    assert_eq!(query(&url, "SELECT 1 FROM other").await, None);
-    has_its_schema_again(&dev, &url).await?;
-    let plan = ["service", "backup", "shop", "--every", "24", "--keep", "3"];
-    dev.pm(&plan).await?.success()?;
-    let show = ["service", "show", "shop", "--format", "json"];
-    let details: Value = dev.pm(&show).await?.success()?.json()?;
-    assert_eq!(
-        details["plan"],
-        serde_json::json!({ "hours": 24, "keep": 3 })
-    );
-    assert_eq!(details["server"], "db.shop");
-    assert!(details["bytes"].as_u64() > Some(0), "{details}");
-    dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.mark_passed();
-    Ok(())
-}
-
 /// Emptying a database is often done by making its schema anew, which is the application's own then. A dump from elsewhere
 /// names accounts that are not here.
 async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
@@ -291,61 +248,108 @@ async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
     eventually("the new one counts", || get(&new)).await
 }
 
-#[tokio::test]
-async fn mariadb_and_redis_run_in_the_cluster_too() -> Result<()> {
-    require(&[need::MARIADB, need::REDIS]);
-    let dev = DevProcess::start().await?;
-    let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;
-    deploy(&dev, &shop).await?;
-    assert_eq!(read(&dev, "shop", "/count").await?, "1");
-    let create = [
-        "service",
-        "create",
-        "shop",
-        "cache",
-        "--plugin",
-        "paasmaker.service.redis",
-    ];
-    dev.pm(&create).await?.success()?;
-    assert_eq!(read(&dev, "shop", "/count").await?, "2");
-    let ping = r#"redis-cli -u "$REDIS_URL" set key value"#;
-    let run = ["run", "shop", "--", "sh", "-c", ping];
-    assert_eq!(dev.pm(&run).await?.success()?.stdout.trim(), "OK");
-    kill_server(&dev, "cache.shop").await?;
-    let read_key = [
-        "run",
-        "shop",
-        "--",
-        "sh",
-        "-c",
-        r#"redis-cli -u "$REDIS_URL" get key"#,
-    ];
-    eventually("the key is there again", || async {
-        let output = dev.pm(&read_key).await.ok()?;
-        (output.stdout.trim() == "value").then_some(())
-    })
-    .await?;
+mod gate {
+    use super::*;
 
-    redis_changes_its_password(&dev).await?;
+    /// Where nobody offers a server, the one that the manifest of 2013 asks for is the cluster's own.
+    #[tokio::test]
+    async fn backups_are_made_and_restored() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let dev = DevProcess::start().await?;
+        let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
+        deploy(&dev, &shop).await?;
+        let output = dev
+            .pm(&["service", "backup", "shop"])
+            .await?
+            .success()?
+            .stdout;
+        assert!(output.contains("Made backup 1 of `db`"), "{output}");
+        let url = url(&dev, "DATABASE_URL").await?;
+        let changed = query(
+            &url,
+            "INSERT INTO starts DEFAULT VALUES; CREATE TABLE other (a int)",
+        )
+        .await;
+        ensure!(changed.is_some(), "the database takes changes");
 
-    let used = dev
-        .pm(&["service", "delete", "shop", "cache", "--yes"])
-        .await?
-        .failure()?
-        .stderr;
-    assert!(used.contains("pm service detach"), "{used}");
-    dev.pm(&["service", "detach", "shop", "cache"])
-        .await?
-        .success()?;
-    let list = dev
-        .pm(&["service", "list", "shop"])
-        .await?
-        .success()?
-        .stdout;
-    assert!(list.contains("kept until"), "{list}");
-    keeps_triggers(&dev).await?;
-    mysql::code_is_restored(&dev).await?;
-    dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.mark_passed();
-    Ok(())
+        let restore = ["service", "restore", "shop", "db", "--yes"];
+        dev.pm(&restore).await?.success()?;
+
+        let found = query(&url, "SELECT count(*) FROM starts").await;
+        assert_eq!(found.as_deref(), Some("1"));
+        assert_eq!(query(&url, "SELECT 1 FROM other").await, None);
+        has_its_schema_again(&dev, &url).await?;
+        let plan = ["service", "backup", "shop", "--every", "24", "--keep", "3"];
+        dev.pm(&plan).await?.success()?;
+        let show = ["service", "show", "shop", "--format", "json"];
+        let details: Value = dev.pm(&show).await?.success()?.json()?;
+        assert_eq!(
+            details["plan"],
+            serde_json::json!({ "hours": 24, "keep": 3 })
+        );
+        assert_eq!(details["server"], "db.shop");
+        assert!(details["bytes"].as_u64() > Some(0), "{details}");
+        dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
+        dev.mark_passed();
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn mariadb_and_redis_run_in_the_cluster_too() -> Result<()> {
+        require(&[need::MARIADB, need::REDIS]);
+        let dev = DevProcess::start().await?;
+        let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;
+        deploy(&dev, &shop).await?;
+        assert_eq!(read(&dev, "shop", "/count").await?, "1");
+        let create = [
+            "service",
+            "create",
+            "shop",
+            "cache",
+            "--plugin",
+            "paasmaker.service.redis",
+        ];
+        dev.pm(&create).await?.success()?;
+        assert_eq!(read(&dev, "shop", "/count").await?, "2");
+        let ping = r#"redis-cli -u "$REDIS_URL" set key value"#;
+        let run = ["run", "shop", "--", "sh", "-c", ping];
+        assert_eq!(dev.pm(&run).await?.success()?.stdout.trim(), "OK");
+        kill_server(&dev, "cache.shop").await?;
+        let read_key = [
+            "run",
+            "shop",
+            "--",
+            "sh",
+            "-c",
+            r#"redis-cli -u "$REDIS_URL" get key"#,
+        ];
+        eventually("the key is there again", || async {
+            let output = dev.pm(&read_key).await.ok()?;
+            (output.stdout.trim() == "value").then_some(())
+        })
+        .await?;
+
+        redis_changes_its_password(&dev).await?;
+
+        let used = dev
+            .pm(&["service", "delete", "shop", "cache", "--yes"])
+            .await?
+            .failure()?
+            .stderr;
+        assert!(used.contains("pm service detach"), "{used}");
+        dev.pm(&["service", "detach", "shop", "cache"])
+            .await?
+            .success()?;
+        let list = dev
+            .pm(&["service", "list", "shop"])
+            .await?
+            .success()?
+            .stdout;
+        assert!(list.contains("kept until"), "{list}");
+        keeps_triggers(&dev).await?;
+        mysql::code_is_restored(&dev).await?;
+        dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -87,44 +87,6 @@ async fn replace_leader(dev: &mut DevProcess) -> Result<()> {
     dev.ready().await
 }
 
-#[tokio::test]
-async fn point_in_time_recovery_restores_a_dropped_table() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
-    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
-    let url = url(&dev, "DATABASE_URL").await?;
-    dev.pm(&SCHEDULE).await?.success()?;
-    wait_for_archive(&dev).await?;
-    let first = Snapshot::between_writes(&url).await?;
-    let second = Snapshot::between_writes(&url).await?;
-    query(&url, "DROP TABLE orders").await.context("dropping")?;
-
-    first.restore(&dev, &url).await?;
-    // That restore has replaced the database in which this was written.
-    let time = second.time.to_string();
-    let copy = [
-        "service", "restore", "shop", "--to", &time, "--into", "check",
-    ];
-    dev.pm(&copy).await?.success()?;
-    assert!(first.is_live(&url).await);
-    let swap = ["service", "restore", "shop", "--swap", "check", "--yes"];
-    dev.pm(&swap).await?.success()?;
-    assert!(second.is_live(&url).await);
-
-    let early = ["service", "restore", "shop", "--to", "2020-01-01 14:05"];
-    let refused = dev.pm(&early).await?.failure()?.stderr;
-    assert!(refused.contains("choose a time since"), "{refused}");
-    let output = dev.pm(&["service", "show", "shop"]).await?.success()?;
-    assert!(
-        output.stdout.contains("any time since"),
-        "{}",
-        output.stdout
-    );
-    dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.mark_passed();
-    Ok(())
-}
-
 /// Kills the leader later and later during a recovery, which begins by archiving the newest log.
 async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> {
     let names = (dev.application("shop").await?.id, ServiceName::parse("db")?);
@@ -183,22 +145,68 @@ async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32
     }
 }
 
-#[tokio::test]
-async fn soak_recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Result<()> {
-    require(&[need::POSTGRES]);
-    let mut dev = DevProcess::start().await?;
-    bucket::keep_backups(&dev).await?;
-    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
-    let url = url(&dev, "DATABASE_URL").await?;
-    dev.pm(&SCHEDULE).await?.success()?;
-    wait_for_archive(&dev).await?;
+mod gate {
+    use super::*;
 
-    let in_base_backups = kill_during_base_backups(&mut dev, &url).await?;
-    let in_recoveries = kill_during_recoveries(&mut dev, &url).await?;
+    #[tokio::test]
+    async fn point_in_time_recovery_restores_a_dropped_table() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let dev = DevProcess::start().await?;
+        deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+        let url = url(&dev, "DATABASE_URL").await?;
+        dev.pm(&SCHEDULE).await?.success()?;
+        wait_for_archive(&dev).await?;
+        let first = Snapshot::between_writes(&url).await?;
+        let second = Snapshot::between_writes(&url).await?;
+        query(&url, "DROP TABLE orders").await.context("dropping")?;
 
-    println!("{in_base_backups} leaders died in base backups, {in_recoveries} in recoveries");
-    assert!(in_base_backups > 1 && in_recoveries > 1);
-    dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
-    dev.mark_passed();
-    Ok(())
+        first.restore(&dev, &url).await?;
+        // That restore has replaced the database in which this was written.
+        let time = second.time.to_string();
+        let copy = [
+            "service", "restore", "shop", "--to", &time, "--into", "check",
+        ];
+        dev.pm(&copy).await?.success()?;
+        assert!(first.is_live(&url).await);
+        let swap = ["service", "restore", "shop", "--swap", "check", "--yes"];
+        dev.pm(&swap).await?.success()?;
+        assert!(second.is_live(&url).await);
+
+        let early = ["service", "restore", "shop", "--to", "2020-01-01 14:05"];
+        let refused = dev.pm(&early).await?.failure()?.stderr;
+        assert!(refused.contains("choose a time since"), "{refused}");
+        let output = dev.pm(&["service", "show", "shop"]).await?.success()?;
+        assert!(
+            output.stdout.contains("any time since"),
+            "{}",
+            output.stdout
+        );
+        dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
+        dev.mark_passed();
+        Ok(())
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Result<()> {
+        require(&[need::POSTGRES]);
+        let mut dev = DevProcess::start().await?;
+        bucket::keep_backups(&dev).await?;
+        deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+        let url = url(&dev, "DATABASE_URL").await?;
+        dev.pm(&SCHEDULE).await?.success()?;
+        wait_for_archive(&dev).await?;
+
+        let in_base_backups = kill_during_base_backups(&mut dev, &url).await?;
+        let in_recoveries = kill_during_recoveries(&mut dev, &url).await?;
+
+        println!("{in_base_backups} leaders died in base backups, {in_recoveries} in recoveries");
+        assert!(in_base_backups > 1 && in_recoveries > 1);
+        dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -352,12 +352,16 @@ async fn mariadb_has_old_or_new_data_whenever_the_leader_dies() -> Result<()> {
     survives(&MARIADB, &servers::mariadb().await?).await
 }
 
-#[tokio::test]
-async fn soak_postgres_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
-    copies_survive(&POSTGRESQL, servers::postgres().await?).await
-}
+mod soak {
+    use super::*;
 
-#[tokio::test]
-async fn soak_mariadb_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
-    copies_survive(&MARIADB, servers::mariadb().await?).await
+    #[tokio::test]
+    async fn postgres_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
+        copies_survive(&POSTGRESQL, servers::postgres().await?).await
+    }
+
+    #[tokio::test]
+    async fn mariadb_copies_and_clones_are_complete_whenever_the_leader_dies() -> Result<()> {
+        copies_survive(&MARIADB, servers::mariadb().await?).await
+    }
 }

@@ -159,34 +159,38 @@ async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result
     Ok(())
 }
 
-#[tokio::test]
-async fn soak_upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<()> {
-    let machine = Machine::start(Some(400 << 20)).await?;
-    let disk: &DataDisk = machine.disk.as_ref().context("it has a small disk")?;
-    machine.install_new()?;
-    let writer = Writer::start(&machine.url).await?;
+mod soak {
+    use super::*;
 
-    fs::write(disk.ballast(), vec![0; 250 << 20])?;
-    let refused = machine.upgrade(&[]).await?.failure()?.stderr;
-    assert!(refused.contains("MiB of disk space free"), "{refused}");
-    for step in STEPS[2..6].repeat(rounds(1, 1, 2)) {
-        fs::write(disk.ballast(), "")?;
-        let number = machine.start_upgrade(false).await?;
-        machine.wait_for_step(number, step.1).await?;
-        disk.fill()?;
-        let failure = machine.ended(number).await?.failure;
-        println!("filled the disk when {}, failure: {failure:?}", step.0);
-        fs::write(disk.ballast(), "")?;
-        writer.wait_for_writes(1).await?;
-        if failure.is_none() {
-            // The last steps may not need additional space.
-            break;
+    #[tokio::test]
+    async fn upgrade_on_a_full_disk_leaves_the_old_server_serving() -> Result<()> {
+        let machine = Machine::start(Some(400 << 20)).await?;
+        let disk: &DataDisk = machine.disk.as_ref().context("it has a small disk")?;
+        machine.install_new()?;
+        let writer = Writer::start(&machine.url).await?;
+
+        fs::write(disk.ballast(), vec![0; 250 << 20])?;
+        let refused = machine.upgrade(&[]).await?.failure()?.stderr;
+        assert!(refused.contains("MiB of disk space free"), "{refused}");
+        for step in STEPS[2..6].repeat(rounds(1, 1, 2)) {
+            fs::write(disk.ballast(), "")?;
+            let number = machine.start_upgrade(false).await?;
+            machine.wait_for_step(number, step.1).await?;
+            disk.fill()?;
+            let failure = machine.ended(number).await?.failure;
+            println!("filled the disk when {}, failure: {failure:?}", step.0);
+            fs::write(disk.ballast(), "")?;
+            writer.wait_for_writes(1).await?;
+            if failure.is_none() {
+                // The last steps may not need additional space.
+                break;
+            }
+            assert_eq!(machine.major().await?, machine.old);
+            machine.only_live_data_is_left().await?;
         }
-        assert_eq!(machine.major().await?, machine.old);
-        machine.only_live_data_is_left().await?;
-    }
 
-    writer.finish().await?;
-    machine.mark_passed();
-    Ok(())
+        writer.finish().await?;
+        machine.mark_passed();
+        Ok(())
+    }
 }

@@ -42,42 +42,6 @@ async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<
     dev.pm(&["deploy", &write(dev, name, files)?]).await
 }
 
-/// D5
-#[tokio::test]
-async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()> {
-    require(&[need::ROOT, need::VENV]);
-    let dev = DevProcess::start().await?;
-    pm_line(&dev, "env set released PLACE=tmp/notes.data").await?;
-    pm_line(&dev, "env set bare PLACE=./notes_db").await?;
-    let with_release = "release: python3 notes.py\nweb: python3 notes.py";
-    for (name, procfile, path) in [
-        ("started", "web: python3 notes.py", "tmp"),
-        ("released", with_release, "tmp/notes.data"),
-        ("bare", with_release, "notes_db"),
-    ] {
-        let files = [
-            ("Procfile", procfile),
-            ("notes.py", NOTES),
-            (".python-version", "3"),
-        ];
-
-        let output = deploy(&dev, name, &files).await?.success()?.stderr;
-
-        assert_has(
-            &output,
-            &[
-                &format!("keeping `{path}`, where"),
-                "all instances run on one machine",
-            ],
-        );
-        dev.get(&DevProcess::host(name), "/add").await?;
-        deploy(&dev, name, &files).await?.success()?;
-        assert_eq!(body(&dev, name).await?, "1");
-    }
-    dev.mark_passed();
-    Ok(())
-}
-
 #[tokio::test]
 async fn sqlite_of_a_detached_deployment_is_kept_by_the_next() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
@@ -435,4 +399,44 @@ async fn member_with_a_fixed_port_gets_it_for_its_own_type() -> Result<()> {
     assert_eq!(dev.get(&host, "/").await?.text(), "up");
     dev.mark_passed();
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    /// D5
+    #[tokio::test]
+    async fn sqlite_of_the_first_start_or_the_release_command_is_kept() -> Result<()> {
+        require(&[need::ROOT, need::VENV]);
+        let dev = DevProcess::start().await?;
+        pm_line(&dev, "env set released PLACE=tmp/notes.data").await?;
+        pm_line(&dev, "env set bare PLACE=./notes_db").await?;
+        let with_release = "release: python3 notes.py\nweb: python3 notes.py";
+        for (name, procfile, path) in [
+            ("started", "web: python3 notes.py", "tmp"),
+            ("released", with_release, "tmp/notes.data"),
+            ("bare", with_release, "notes_db"),
+        ] {
+            let files = [
+                ("Procfile", procfile),
+                ("notes.py", NOTES),
+                (".python-version", "3"),
+            ];
+
+            let output = deploy(&dev, name, &files).await?.success()?.stderr;
+
+            assert_has(
+                &output,
+                &[
+                    &format!("keeping `{path}`, where"),
+                    "all instances run on one machine",
+                ],
+            );
+            dev.get(&DevProcess::host(name), "/add").await?;
+            deploy(&dev, name, &files).await?.success()?;
+            assert_eq!(body(&dev, name).await?, "1");
+        }
+        dev.mark_passed();
+        Ok(())
+    }
 }

@@ -34,63 +34,6 @@ const CRONS: &str = "
     {runspec: \"* * * * *\", uri: /ok?once, name: once, timeout: 10s, missed: once}
 ";
 
-#[tokio::test]
-async fn killed_leaders_fire_no_slot_twice_and_lose_none() {
-    let kills: u64 = rounds(2, 6, 200);
-    let mut random = Random(number("PM_TEST_SEED", 0x5eed));
-    let mut fleet = Fleet::with(2, CRONS).await;
-    let names: Vec<String> = fleet
-        .client
-        .crons(fleet.application)
-        .await
-        .unwrap()
-        .into_iter()
-        .map(|cron| cron.name)
-        .collect();
-    let mut history = History::default();
-    eventually("crons fire", async || {
-        (!fleet.receiver.calls().is_empty()).then_some(())
-    })
-    .await;
-
-    let mut deaths = Vec::new();
-    for _ in 0..kills {
-        history.read(&fleet, &names).await;
-        let leader = fleet.processes.leader().await;
-        // Most from 12 s of the clock before a slot to 24 s after it: 0.6 s before to 1.2 s after.
-        let next = fleet.wall.now().0.next_multiple_of(60_000);
-        let moment = Timestamp((next + random.below(36_000)).saturating_sub(12_000));
-        let remaining = fleet.wall.real_duration(moment.since(fleet.wall.now()));
-        let until = Instant::now() + remaining;
-        tokio::time::sleep_until(until.into()).await;
-        fleet.processes.kill(leader);
-        let (killed, died) = (Instant::now(), fleet.wall.now());
-        fleet.processes.leader().await;
-        deaths.push(LeaderKill {
-            member: leader,
-            died,
-            led: fleet.wall.now(),
-            elapsed: killed.elapsed(),
-        });
-        fleet.processes.launch(leader, "");
-    }
-    let quiet = Timestamp(fleet.wall.now().0.next_multiple_of(60_000) + 150_000);
-    fleet.wait_until(quiet).await;
-    history
-        .settle(&fleet, &names, Timestamp(quiet.0 - 120_000))
-        .await;
-
-    let stats = history.check(&names, &fleet.receiver.calls());
-    history.check_losses(&deaths);
-    let mut elapsed: Vec<Duration> = deaths.iter().map(|kill| kill.elapsed).collect();
-    elapsed.sort_unstable();
-    println!(
-        "{kills} kills; next leader after {:?} (median)",
-        elapsed.get(elapsed.len() / 2)
-    );
-    println!("{stats}");
-}
-
 /// A leader that was killed.
 #[derive(Debug)]
 struct LeaderKill {
@@ -289,3 +232,64 @@ impl Random {
 
 /// The clock's rate is what the moments above are made for.
 const _: () = assert!(RATE == 20 && Span::seconds(12).0 == 12_000);
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    async fn killed_leaders_fire_no_slot_twice_and_lose_none() {
+        let kills: u64 = rounds(2, 6, 200);
+        let mut random = Random(number("PM_TEST_SEED", 0x5eed));
+        let mut fleet = Fleet::with(2, CRONS).await;
+        let names: Vec<String> = fleet
+            .client
+            .crons(fleet.application)
+            .await
+            .unwrap()
+            .into_iter()
+            .map(|cron| cron.name)
+            .collect();
+        let mut history = History::default();
+        eventually("crons fire", async || {
+            (!fleet.receiver.calls().is_empty()).then_some(())
+        })
+        .await;
+
+        let mut deaths = Vec::new();
+        for _ in 0..kills {
+            history.read(&fleet, &names).await;
+            let leader = fleet.processes.leader().await;
+            // Most from 12 s of the clock before a slot to 24 s after it: 0.6 s before to 1.2 s after.
+            let next = fleet.wall.now().0.next_multiple_of(60_000);
+            let moment = Timestamp((next + random.below(36_000)).saturating_sub(12_000));
+            let remaining = fleet.wall.real_duration(moment.since(fleet.wall.now()));
+            let until = Instant::now() + remaining;
+            tokio::time::sleep_until(until.into()).await;
+            fleet.processes.kill(leader);
+            let (killed, died) = (Instant::now(), fleet.wall.now());
+            fleet.processes.leader().await;
+            deaths.push(LeaderKill {
+                member: leader,
+                died,
+                led: fleet.wall.now(),
+                elapsed: killed.elapsed(),
+            });
+            fleet.processes.launch(leader, "");
+        }
+        let quiet = Timestamp(fleet.wall.now().0.next_multiple_of(60_000) + 150_000);
+        fleet.wait_until(quiet).await;
+        history
+            .settle(&fleet, &names, Timestamp(quiet.0 - 120_000))
+            .await;
+
+        let stats = history.check(&names, &fleet.receiver.calls());
+        history.check_losses(&deaths);
+        let mut elapsed: Vec<Duration> = deaths.iter().map(|kill| kill.elapsed).collect();
+        elapsed.sort_unstable();
+        println!(
+            "{kills} kills; next leader after {:?} (median)",
+            elapsed.get(elapsed.len() / 2)
+        );
+        println!("{stats}");
+    }
+}

@@ -139,212 +139,216 @@ pub(super) fn assert_every_slot_has_one_record(runs: &[CronRunView]) {
     assert_eq!(slots.keys().copied().collect::<Vec<_>>(), expected);
 }
 
-#[tokio::test]
-async fn leader_that_dies_before_the_record_leaves_the_slot_to_the_next() {
-    let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
-    let (fleet, runs, LeaderCrash { died, led }) = crash_at("before-record", cron).await;
+mod full {
+    use super::*;
 
-    assert_every_slot_has_one_record(&runs);
-    assert!(
-        runs.iter().all(|run| run.state != CronRunState::Lost),
-        "{runs:?}"
-    );
-    let calls = calls(&fleet);
-    assert!(calls.values().all(|count| *count == 1));
-    let slot = Timestamp(died.0 / 60_000 * 60_000);
-    let run = runs
-        .iter()
-        .find(|run| (run.scheduled..=run.last_scheduled).contains(&slot))
-        .unwrap();
-    // Half a second for it to decide, on a busy machine.
-    let is_too_late = led.0 + 10_000 > slot.0 + GRACE;
-    if run.state == CronRunState::Missed {
-        assert!(is_too_late, "led at {led}: {run:?}");
-    } else {
+    #[tokio::test]
+    async fn leader_that_dies_before_the_record_leaves_the_slot_to_the_next() {
+        let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
+        let (fleet, runs, LeaderCrash { died, led }) = crash_at("before-record", cron).await;
+
+        assert_every_slot_has_one_record(&runs);
+        assert!(
+            runs.iter().all(|run| run.state != CronRunState::Lost),
+            "{runs:?}"
+        );
+        let calls = calls(&fleet);
+        assert!(calls.values().all(|count| *count == 1));
+        let slot = Timestamp(died.0 / 60_000 * 60_000);
+        let run = runs
+            .iter()
+            .find(|run| (run.scheduled..=run.last_scheduled).contains(&slot))
+            .unwrap();
+        // Half a second for it to decide, on a busy machine.
+        let is_too_late = led.0 + 10_000 > slot.0 + GRACE;
+        if run.state == CronRunState::Missed {
+            assert!(is_too_late, "led at {led}: {run:?}");
+        } else {
+            assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
+            assert_eq!(calls.get(&(run.id, 1)), Some(&1), "{run:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn run_is_reported_lost_if_the_leader_dies_between_recording_and_sending_it() {
+        let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
+        let (fleet, runs, _) = crash_at("before-request", cron).await;
+
+        assert_every_slot_has_one_record(&runs);
+        let lost: Vec<_> = runs
+            .iter()
+            .filter(|run| run.state == CronRunState::Lost)
+            .collect();
+        assert!(!lost.is_empty(), "{runs:?}");
+        let calls = calls(&fleet);
+        for run in lost {
+            assert_eq!(calls.get(&(run.id, 1)), None, "{run:?}");
+            assert!(!run.outcome.is_empty(), "{run:?}");
+        }
+        assert!(calls.values().all(|count| *count == 1), "{calls:?}");
+    }
+
+    #[tokio::test]
+    async fn run_is_not_repeated_if_the_leader_dies_before_reporting_its_outcome() {
+        let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
+        let (fleet, runs, _) = crash_at("after-answer", cron).await;
+
+        assert_every_slot_has_one_record(&runs);
+        let lost: Vec<_> = runs
+            .iter()
+            .filter(|run| run.state == CronRunState::Lost)
+            .collect();
+        assert!(!lost.is_empty(), "{runs:?}");
+        let calls = calls(&fleet);
+        for run in lost {
+            assert_eq!(calls.get(&(run.id, 1)), Some(&1), "{run:?}");
+        }
+        assert!(calls.values().all(|count| *count == 1), "{calls:?}");
+    }
+
+    #[tokio::test]
+    async fn retries_of_a_lost_run_carry_its_number() {
+        let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s, retries: 3}";
+        let (fleet, runs, _) = crash_at("after-answer", cron).await;
+
+        assert_every_slot_has_one_record(&runs);
+        let again: Vec<_> = runs.iter().filter(|run| run.attempts > 1).collect();
+        assert!(!again.is_empty(), "{runs:?}");
+        let calls = calls(&fleet);
+        for run in again {
+            assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
+            assert!(calls.contains_key(&(run.id, run.attempts)), "{run:?}");
+        }
+        assert!(calls.values().all(|count| *count == 1), "{calls:?}");
+    }
+
+    #[tokio::test]
+    async fn leader_paused_across_a_slot_fires_nothing_when_it_resumes() {
+        let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
+        let fleet = Fleet::with(1, cron).await;
+        let leader = fleet.processes.leader().await;
+        eventually("a slot has fired", async || {
+            (!fleet.receiver.calls().is_empty()).then_some(())
+        })
+        .await;
+
+        fleet.processes.signal(leader, Signal::STOP);
+        let stopped = fleet.wall.now();
+        fleet.processes.leader_except(leader).await;
+        fleet.wait_until(Timestamp(stopped.0 + 150_000)).await;
+        fleet.processes.signal(leader, Signal::CONT);
+        let resumed = fleet.wall.now();
+        fleet.wait_until(Timestamp(resumed.0 + 130_000)).await;
+
+        let mut runs = fleet.runs("cron").await;
+        runs.reverse();
+        assert_every_slot_has_one_record(&runs);
+        let calls = calls(&fleet);
+        assert!(calls.values().all(|count| *count == 1), "{calls:?}");
+        let stale = runs.iter().filter(|run| {
+            run.node.is_some_and(|node| node.0 == leader)
+                && run
+                    .started
+                    .is_some_and(|started| started > stopped && started < resumed)
+        });
+        assert_eq!(stale.count(), 0, "{runs:?}");
+    }
+
+    #[tokio::test]
+    async fn leader_shut_down_right_after_a_slot_loses_no_run() {
+        let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
+        let mut fleet = Fleet::with(1, cron).await;
+        let leader = fleet.processes.leader().await;
+        eventually("a slot has fired", async || {
+            (!fleet.receiver.calls().is_empty()).then_some(())
+        })
+        .await;
+
+        // Its run is recorded then, and not sent.
+        let slot = Timestamp((fleet.wall.now().0 + 10_000).next_multiple_of(60_000));
+        let moment = Timestamp(slot.0 + AFTER_SLOT);
+        let until = Instant::now() + fleet.wall.until(moment);
+        tokio::time::sleep_until(until).await;
+        fleet.processes.signal(leader, Signal::TERM);
+        fleet.processes.wait_for_exit(leader).await;
+        fleet.wait_until(Timestamp(slot.0 + 130_000)).await;
+
+        let mut runs = fleet.runs("cron").await;
+        runs.reverse();
+        assert_every_slot_has_one_record(&runs);
+        runs.retain(|run| run.scheduled <= slot);
+        let is_good = |run: &CronRunView| run.state == CronRunState::Succeeded;
+        assert!(runs.iter().all(is_good), "{runs:?}");
+        let calls = calls(&fleet);
+        assert!(calls.values().all(|count| *count == 1), "{calls:?}");
+    }
+
+    #[tokio::test]
+    async fn log_of_a_run_is_read_through_any_pacemaker_while_its_runner_lives() {
+        let cron = format!("{{runspec: \"{NEVER}\", uri: /ok, name: cron}}");
+        let mut fleet = Fleet::with(1, &cron).await;
+        let key = key();
+        let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
+        let run = ended(&fleet.client, started.await.unwrap().id).await;
         assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
-        assert_eq!(calls.get(&(run.id, 1)), Some(&1), "{run:?}");
+        let runner = run.node.unwrap().0;
+
+        for member in 1..=3 {
+            let client = fleet.processes.client_of(member);
+            let log = client.cron_run_log(run.id, 0).await.unwrap();
+            let text = String::from_utf8_lossy(&log.bytes).into_owned();
+            assert!(text.contains("HTTP/1.1 200 OK\n"), "{member}: {text}");
+            assert!(log.is_end);
+            let rest = client.cron_run_log(run.id, log.next_offset).await.unwrap();
+            assert!(rest.bytes.is_empty() && rest.is_end);
+        }
+        fleet.processes.kill(runner);
+        let other = fleet.processes.leader().await;
+        let client = fleet.processes.client_of(other);
+        let reported = eventually("the log is said to be elsewhere", async || {
+            let error = client.cron_run_log(run.id, 0).await.err()?;
+            error.problem().cloned()
+        })
+        .await;
+        assert_eq!(
+            (reported.status, &*reported.code),
+            (503, "cron_log_unreachable")
+        );
+        assert!(
+            reported.detail.contains(&format!("pacemaker {runner}")),
+            "{reported:?}"
+        );
     }
-}
 
-#[tokio::test]
-async fn run_is_reported_lost_if_the_leader_dies_between_recording_and_sending_it() {
-    let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
-    let (fleet, runs, _) = crash_at("before-request", cron).await;
+    #[tokio::test]
+    async fn outcome_of_a_deposed_leaders_request_still_arrives() {
+        let cron = format!("{{runspec: \"{NEVER}\", uri: /gate, name: cron, timeout: 1h}}");
+        let fleet = Fleet::with(1, &cron).await;
+        let key = key();
+        let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
+        let run = started.await.unwrap();
+        eventually("the request is under way", async || {
+            (!fleet.receiver.calls().is_empty()).then_some(())
+        })
+        .await;
+        let runner = fleet.client.cron_run(run.id).await.unwrap().node.unwrap().0;
 
-    assert_every_slot_has_one_record(&runs);
-    let lost: Vec<_> = runs
-        .iter()
-        .filter(|run| run.state == CronRunState::Lost)
-        .collect();
-    assert!(!lost.is_empty(), "{runs:?}");
-    let calls = calls(&fleet);
-    for run in lost {
-        assert_eq!(calls.get(&(run.id, 1)), None, "{run:?}");
-        assert!(!run.outcome.is_empty(), "{run:?}");
-    }
-    assert!(calls.values().all(|count| *count == 1), "{calls:?}");
-}
+        fleet.processes.signal(runner, Signal::STOP);
+        fleet.processes.leader_except(runner).await;
+        fleet.processes.signal(runner, Signal::CONT);
+        eventually("it follows another", async || {
+            let view = fleet.processes.client_of(runner).cluster().await.ok()?;
+            view.leader.filter(|leader| leader.0 != runner)
+        })
+        .await;
+        fleet.receiver.open_gate(true);
+        let run = ended(&fleet.client, run.id).await;
 
-#[tokio::test]
-async fn run_is_not_repeated_if_the_leader_dies_before_reporting_its_outcome() {
-    let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s}";
-    let (fleet, runs, _) = crash_at("after-answer", cron).await;
-
-    assert_every_slot_has_one_record(&runs);
-    let lost: Vec<_> = runs
-        .iter()
-        .filter(|run| run.state == CronRunState::Lost)
-        .collect();
-    assert!(!lost.is_empty(), "{runs:?}");
-    let calls = calls(&fleet);
-    for run in lost {
-        assert_eq!(calls.get(&(run.id, 1)), Some(&1), "{run:?}");
-    }
-    assert!(calls.values().all(|count| *count == 1), "{calls:?}");
-}
-
-#[tokio::test]
-async fn retries_of_a_lost_run_carry_its_number() {
-    let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron, timeout: 5s, retries: 3}";
-    let (fleet, runs, _) = crash_at("after-answer", cron).await;
-
-    assert_every_slot_has_one_record(&runs);
-    let again: Vec<_> = runs.iter().filter(|run| run.attempts > 1).collect();
-    assert!(!again.is_empty(), "{runs:?}");
-    let calls = calls(&fleet);
-    for run in again {
         assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
-        assert!(calls.contains_key(&(run.id, run.attempts)), "{run:?}");
+        assert_eq!(
+            (run.attempts, run.node.map(|node| node.0)),
+            (1, Some(runner))
+        );
+        assert_eq!(fleet.receiver.calls().len(), 1);
     }
-    assert!(calls.values().all(|count| *count == 1), "{calls:?}");
-}
-
-#[tokio::test]
-async fn leader_paused_across_a_slot_fires_nothing_when_it_resumes() {
-    let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
-    let fleet = Fleet::with(1, cron).await;
-    let leader = fleet.processes.leader().await;
-    eventually("a slot has fired", async || {
-        (!fleet.receiver.calls().is_empty()).then_some(())
-    })
-    .await;
-
-    fleet.processes.signal(leader, Signal::STOP);
-    let stopped = fleet.wall.now();
-    fleet.processes.leader_except(leader).await;
-    fleet.wait_until(Timestamp(stopped.0 + 150_000)).await;
-    fleet.processes.signal(leader, Signal::CONT);
-    let resumed = fleet.wall.now();
-    fleet.wait_until(Timestamp(resumed.0 + 130_000)).await;
-
-    let mut runs = fleet.runs("cron").await;
-    runs.reverse();
-    assert_every_slot_has_one_record(&runs);
-    let calls = calls(&fleet);
-    assert!(calls.values().all(|count| *count == 1), "{calls:?}");
-    let stale = runs.iter().filter(|run| {
-        run.node.is_some_and(|node| node.0 == leader)
-            && run
-                .started
-                .is_some_and(|started| started > stopped && started < resumed)
-    });
-    assert_eq!(stale.count(), 0, "{runs:?}");
-}
-
-#[tokio::test]
-async fn leader_shut_down_right_after_a_slot_loses_no_run() {
-    let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
-    let mut fleet = Fleet::with(1, cron).await;
-    let leader = fleet.processes.leader().await;
-    eventually("a slot has fired", async || {
-        (!fleet.receiver.calls().is_empty()).then_some(())
-    })
-    .await;
-
-    // Its run is recorded then, and not sent.
-    let slot = Timestamp((fleet.wall.now().0 + 10_000).next_multiple_of(60_000));
-    let moment = Timestamp(slot.0 + AFTER_SLOT);
-    let until = Instant::now() + fleet.wall.until(moment);
-    tokio::time::sleep_until(until).await;
-    fleet.processes.signal(leader, Signal::TERM);
-    fleet.processes.wait_for_exit(leader).await;
-    fleet.wait_until(Timestamp(slot.0 + 130_000)).await;
-
-    let mut runs = fleet.runs("cron").await;
-    runs.reverse();
-    assert_every_slot_has_one_record(&runs);
-    runs.retain(|run| run.scheduled <= slot);
-    let is_good = |run: &CronRunView| run.state == CronRunState::Succeeded;
-    assert!(runs.iter().all(is_good), "{runs:?}");
-    let calls = calls(&fleet);
-    assert!(calls.values().all(|count| *count == 1), "{calls:?}");
-}
-
-#[tokio::test]
-async fn log_of_a_run_is_read_through_any_pacemaker_while_its_runner_lives() {
-    let cron = format!("{{runspec: \"{NEVER}\", uri: /ok, name: cron}}");
-    let mut fleet = Fleet::with(1, &cron).await;
-    let key = key();
-    let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
-    let run = ended(&fleet.client, started.await.unwrap().id).await;
-    assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
-    let runner = run.node.unwrap().0;
-
-    for member in 1..=3 {
-        let client = fleet.processes.client_of(member);
-        let log = client.cron_run_log(run.id, 0).await.unwrap();
-        let text = String::from_utf8_lossy(&log.bytes).into_owned();
-        assert!(text.contains("HTTP/1.1 200 OK\n"), "{member}: {text}");
-        assert!(log.is_end);
-        let rest = client.cron_run_log(run.id, log.next_offset).await.unwrap();
-        assert!(rest.bytes.is_empty() && rest.is_end);
-    }
-    fleet.processes.kill(runner);
-    let other = fleet.processes.leader().await;
-    let client = fleet.processes.client_of(other);
-    let reported = eventually("the log is said to be elsewhere", async || {
-        let error = client.cron_run_log(run.id, 0).await.err()?;
-        error.problem().cloned()
-    })
-    .await;
-    assert_eq!(
-        (reported.status, &*reported.code),
-        (503, "cron_log_unreachable")
-    );
-    assert!(
-        reported.detail.contains(&format!("pacemaker {runner}")),
-        "{reported:?}"
-    );
-}
-
-#[tokio::test]
-async fn outcome_of_a_deposed_leaders_request_still_arrives() {
-    let cron = format!("{{runspec: \"{NEVER}\", uri: /gate, name: cron, timeout: 1h}}");
-    let fleet = Fleet::with(1, &cron).await;
-    let key = key();
-    let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
-    let run = started.await.unwrap();
-    eventually("the request is under way", async || {
-        (!fleet.receiver.calls().is_empty()).then_some(())
-    })
-    .await;
-    let runner = fleet.client.cron_run(run.id).await.unwrap().node.unwrap().0;
-
-    fleet.processes.signal(runner, Signal::STOP);
-    fleet.processes.leader_except(runner).await;
-    fleet.processes.signal(runner, Signal::CONT);
-    eventually("it follows another", async || {
-        let view = fleet.processes.client_of(runner).cluster().await.ok()?;
-        view.leader.filter(|leader| leader.0 != runner)
-    })
-    .await;
-    fleet.receiver.open_gate(true);
-    let run = ended(&fleet.client, run.id).await;
-
-    assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
-    assert_eq!(
-        (run.attempts, run.node.map(|node| node.0)),
-        (1, Some(runner))
-    );
-    assert_eq!(fleet.receiver.calls().len(), 1);
 }

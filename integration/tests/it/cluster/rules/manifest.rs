@@ -44,31 +44,6 @@ fn shop_with_rules() -> Result<TestApp> {
     )
 }
 
-#[tokio::test]
-async fn rules_of_the_manifest_apply_at_each_router() -> Result<()> {
-    require(&[need::NODE]);
-    let shop = Shop::start().await?;
-    shop.cluster.deploy(&shop_with_rules()?).await?;
-
-    path_needs_the_consent_of_another_application(&shop).await?;
-    visitor_stays_with_an_instance(&shop).await?;
-    let (root, _) = shop.with_https().await?;
-    for router in ROUTERS {
-        paths_and_redirects(&shop, router).await?;
-        other_protocols(&shop, router, &root).await?;
-        limits(&shop, router).await?;
-        compression(&shop, router).await?;
-    }
-
-    shop.pm("access allow shop ::1").await?;
-    for router in ROUTERS {
-        assert_eq!(exchange(&shop, router, 5222).await.unwrap_or_default(), "");
-        assert_eq!(status(shop.get(router, "/blog")).await?, 403);
-    }
-    shop.cluster.mark_passed();
-    Ok(())
-}
-
 async fn path_needs_the_consent_of_another_application(shop: &Shop) -> Result<()> {
     let mut blog = application(
         "blog",
@@ -285,4 +260,33 @@ async fn other_protocols(shop: &Shop, router: u8, root: &str) -> Result<()> {
         String::from_utf8_lossy(&client.stderr)
     );
     Ok(())
+}
+
+mod gate {
+    use super::*;
+
+    #[tokio::test]
+    async fn rules_of_the_manifest_apply_at_each_router() -> Result<()> {
+        require(&[need::NODE]);
+        let shop = Shop::start().await?;
+        shop.cluster.deploy(&shop_with_rules()?).await?;
+
+        path_needs_the_consent_of_another_application(&shop).await?;
+        visitor_stays_with_an_instance(&shop).await?;
+        let (root, _) = shop.with_https().await?;
+        for router in ROUTERS {
+            paths_and_redirects(&shop, router).await?;
+            other_protocols(&shop, router, &root).await?;
+            limits(&shop, router).await?;
+            compression(&shop, router).await?;
+        }
+
+        shop.pm("access allow shop ::1").await?;
+        for router in ROUTERS {
+            assert_eq!(exchange(&shop, router, 5222).await.unwrap_or_default(), "");
+            assert_eq!(status(shop.get(router, "/blog")).await?, 403);
+        }
+        shop.cluster.mark_passed();
+        Ok(())
+    }
 }

@@ -36,21 +36,6 @@ async fn sqlite_survives_the_loss_of_its_machine() -> Result<()> {
     run(&[Row::Sqlite], &[(Victim::Primary, Fault::PowerCut)]).await
 }
 
-#[tokio::test]
-async fn soak_every_copy_is_intact_after_each_fault_of_either_machine() -> Result<()> {
-    require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH]);
-    let rows = [
-        Row::Sqlite,
-        Row::Files,
-        Row::Image,
-        Row::Mariadb,
-        Row::Redis,
-    ];
-    let faults = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk].into_iter();
-    let events = faults.flat_map(|fault| [(Victim::Primary, fault), (Victim::Standby, fault)]);
-    run(&rows, &events.collect::<Vec<_>>()).await
-}
-
 /// S4, S5
 #[tokio::test]
 async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
@@ -287,4 +272,23 @@ async fn check_rescue(one: &Counter) -> Result<()> {
     one.acknowledged.replace(live);
     run_suggested(&one.computer, &swapped, "pm service restore").await?;
     one.has_all_up_to(u32::MAX).await.map(drop)
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test]
+    async fn every_copy_is_intact_after_each_fault_of_either_machine() -> Result<()> {
+        require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH]);
+        let rows = [
+            Row::Sqlite,
+            Row::Files,
+            Row::Image,
+            Row::Mariadb,
+            Row::Redis,
+        ];
+        let faults = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk].into_iter();
+        let events = faults.flat_map(|fault| [(Victim::Primary, fault), (Victim::Standby, fault)]);
+        run(&rows, &events.collect::<Vec<_>>()).await
+    }
 }

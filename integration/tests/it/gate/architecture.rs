@@ -19,6 +19,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("host", &[]),
     ("testing", &["host"]),
     ("workspace-features", &["agent", "project", "service-tools"]),
+    ("smoke", &["integration"]),
     ("logs", &["common", "host"]),
     ("package", &["common", "host"]),
     ("project", &["common"]),
@@ -141,7 +142,7 @@ const CONFINED: [(&str, &[&str]); 6] = [
     ("clap", &["paasmaker", "service-tools"]),
     ("clap_complete", &["paasmaker"]),
     ("clap_mangen", &["paasmaker"]),
-    ("anyhow", &["agent", "integration"]),
+    ("anyhow", &["agent", "integration", "smoke"]),
     ("openraft", &["pacemaker-raft"]),
     ("openraft-rt", &["pacemaker-raft"]),
 ];
@@ -548,7 +549,7 @@ fn modules_have_no_import_cycles() {
         folders.extend(ROUTER_FOLDERS.iter().filter(|_| name == "router"));
         let mut remaining = imports(&sources, &directory, &folders);
         assert!(
-            !remaining.is_empty() || name == "workspace-features",
+            !remaining.is_empty() || ["smoke", "workspace-features"].contains(&name.as_str()),
             "{name} has no modules"
         );
         keep_cycles(&mut remaining);

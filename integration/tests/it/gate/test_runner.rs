@@ -1,6 +1,6 @@
-//! The parts of `scripts/test` and the gate: builds of single crates, the choice of tests, the deadline and the summary.
+//! The parts of `scripts/test`: builds of single crates, the tests that settings name, and the summaries.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::process::Command;
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -67,7 +67,6 @@ fn the_summary_counts_skips_and_explains_retries_and_failures() {
         <testcase classname="c" name="bad"><failure/><system-err>a log&#10;Error: no tea&#10;Stack backtrace:&#10;0: main</system-err></testcase>
         <testcase classname="c" name="lucky"><flakyFailure message="timed out"/></testcase>
         <testcase classname="c" name="idle"><system-err>SKIPPED: needs tea: boil water</system-err></testcase>
-        <testcase classname="c" name="late"><system-err>LEFT OUT: no time</system-err></testcase>
     </testsuite></testsuites>"#;
     std::fs::write(&report, cases).unwrap();
 
@@ -89,42 +88,16 @@ fn the_summary_counts_skips_and_explains_retries_and_failures() {
     );
 }
 
-#[test]
-fn gate_runs_compatibility_and_changed_tests_always_and_each_other_test_in_one_of_three_turns() {
-    let program = "
-import gate, json
-tests = ['cluster_admin::releases::old', 'keep::a', 'catalog::b', 'keep::more::c'] + [f'logs::{n}' for n in range(9)]
-files = ['integration/tests/it/keep.rs', 'integration/tests/it/catalog/gitea.py', 'docs/logs.rs']
-print(json.dumps([gate.choose(tests, files, turn) for turn in range(3)]))";
+/// A2
+#[tokio::test]
+async fn cluster_ends_with_the_thread_of_its_test_even_without_a_destructor() -> anyhow::Result<()>
+{
+    let runtime = tokio::runtime::Handle::current();
+    let test = std::thread::spawn(move || runtime.block_on(integration::DevProcess::start()));
 
-    let mut python = Command::new("python3");
-    let printed = output(
-        python
-            .args(["-Bc", program])
-            .env("PYTHONPATH", "scripts/test.d"),
-    );
+    let mut dev = tokio::task::spawn_blocking(|| test.join().unwrap()).await??;
 
-    let turns: Vec<BTreeMap<String, Vec<String>>> = serde_json::from_str(&printed).unwrap();
-    for turn in &turns {
-        assert_eq!(turn["compatibility"], ["cluster_admin::releases::old"]);
-        assert_eq!(turn["changed"], ["catalog::b", "keep::a"]);
-    }
-    let rotated: Vec<_> = turns.iter().flat_map(|turn| &turn["rotation"]).collect();
-    assert_eq!(
-        (rotated.len(), BTreeSet::from_iter(rotated).len()),
-        (10, 10)
-    );
-}
-
-#[test]
-fn no_test_starts_after_the_deadline_except_for_a_retry() {
-    let runs = |deadline, attempt| {
-        let mut wrapper = Command::new(format!("{REPOSITORY}/scripts/test.d/before-deadline"));
-        wrapper.envs([("PM_TEST_DEADLINE", deadline), ("NEXTEST_ATTEMPT", attempt)]);
-        output(wrapper.args(["echo", "ran"])) == "ran\n"
-    };
-
-    assert!(runs("", "1") && runs("99999999999", "1"));
-    assert!(!runs("1", "1"));
-    assert!(runs("1", "2"));
+    assert_eq!(dev.ended().await?, Some(0));
+    dev.mark_passed();
+    Ok(())
 }
