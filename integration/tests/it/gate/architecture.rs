@@ -18,7 +18,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("common", &[]),
     ("host", &[]),
     ("testing", &["host"]),
-    ("workspace-features", &["agent", "project", "service-tools"]),
+    (
+        "workspace-features",
+        &["agent", "project", "service-tools", "testing"],
+    ),
     ("smoke", &["integration"]),
     ("logs", &["common", "host"]),
     ("package", &["common", "host"]),

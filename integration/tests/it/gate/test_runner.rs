@@ -18,8 +18,7 @@ fn libraries(selection: &str) -> BTreeSet<String> {
         "--frozen",
         "--prefix=none",
         "--format={p} {f}",
-        selection,
-    ]));
+    ]).args(selection.split(' ')));
     let lines = tree
         .lines()
         .filter(|line| !line.is_empty() && !line.contains("(/"));
@@ -29,10 +28,10 @@ fn libraries(selection: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_build_of_one_crate_reuses_the_libraries_of_the_whole_build() {
+fn the_sample_and_the_tests_of_each_crate_share_their_libraries() {
     let (all, selected) = (
         libraries("--workspace"),
-        libraries("--package=workspace-features"),
+        libraries("--package=workspace-features --edges=no-dev"),
     );
 
     let different: Vec<_> = all.symmetric_difference(&selected).collect();
