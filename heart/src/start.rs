@@ -12,6 +12,7 @@ use common::id::is_other_cluster;
 use common::metrics::Names;
 use common::statistics::Counters;
 use common::time::Span;
+use host::boxed;
 use node::DiskKey;
 use rustix::fs::FlockOperation;
 use tokio::net::TcpListener;
@@ -190,13 +191,13 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         counters: observations.counters(),
         metrics: Arc::new(move |names| observations.text(names)),
         instance_address,
-        finished: tokio::spawn(tasks.run()),
+        finished: host::spawn(tasks.run()),
     })
 }
 
 /// Reads the state on a thread that may block.
 async fn find(config: Config, stopping: CancellationToken) -> Result<StoredState, Error> {
-    tokio::task::spawn_blocking(move || load_state(&config, stopping))
+    host::spawn_blocking(move || load_state(&config, stopping))
         .await
         .map_err(Error::Task)?
 }
@@ -311,42 +312,44 @@ impl Tasks {
         };
         // After a failure, `follow` tries again at once, and logs it.
         keeper.update().await.ok();
-        tasks.spawn(keeper.follow(self.stopping.clone()));
+        tasks.spawn(boxed(keeper.follow(self.stopping.clone())));
         let log_drains = LogDrains::new(
             self.executor.directories.clone(),
             self.main_loop.assignments.clone(),
             self.reporter.log_drains.clone(),
         );
-        tasks.spawn(log_drains.run(self.stopping.clone()));
-        tasks.spawn(self.follower.run());
-        tasks.spawn(self.reporter.run());
-        tasks.spawn(self.monitor.run());
-        tasks.spawn(crate::instances::memory::guard(self.executor.clone()));
-        tasks.spawn(crate::instances::keep::retained::enforce_limits(
+        tasks.spawn(boxed(log_drains.run(self.stopping.clone())));
+        tasks.spawn(boxed(self.follower.run()));
+        tasks.spawn(boxed(self.reporter.run()));
+        tasks.spawn(boxed(self.monitor.run()));
+        tasks.spawn(boxed(crate::instances::memory::guard(
+            self.executor.clone(),
+        )));
+        tasks.spawn(boxed(crate::instances::keep::retained::enforce_limits(
             self.executor.directories.clone(),
             self.stopping.clone(),
-        ));
-        tasks.spawn(crate::output::instance_logs::enforce_limits(
-            self.executor.directories.clone(),
-            self.main_loop.assignments.clone(),
-            self.stopping.clone(),
-        ));
-        tasks.spawn(crate::instances::network::follow(
+        )));
+        tasks.spawn(boxed(crate::output::instance_logs::enforce_limits(
             self.executor.directories.clone(),
             self.main_loop.assignments.clone(),
             self.stopping.clone(),
-        ));
-        tasks.spawn(crate::instances::nudges::watch_servers(
+        )));
+        tasks.spawn(boxed(crate::instances::network::follow(
             self.executor.directories.clone(),
             self.main_loop.assignments.clone(),
             self.stopping.clone(),
-        ));
-        tasks.spawn(crate::instances::network::follow_boundary(
+        )));
+        tasks.spawn(boxed(crate::instances::nudges::watch_servers(
             self.executor.directories.clone(),
             self.main_loop.assignments.clone(),
             self.stopping.clone(),
-        ));
-        tasks.spawn(self.main_loop.run());
+        )));
+        tasks.spawn(boxed(crate::instances::network::follow_boundary(
+            self.executor.directories.clone(),
+            self.main_loop.assignments.clone(),
+            self.stopping.clone(),
+        )));
+        tasks.spawn(boxed(self.main_loop.run()));
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.stopping.cancel();
         self.executor.finish().await;

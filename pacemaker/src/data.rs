@@ -192,7 +192,7 @@ impl BackupRunner {
         } else if is_stored {
             self.trim_nightly(due).await;
         }
-        tokio::spawn(contain(self.clone().sweep()));
+        host::spawn(contain(self.clone().sweep()));
     }
 
     fn supports(&self, feature: Feature) -> bool {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::metrics::Names;
 use common::protocol::ProtocolVersion;
 use common::secret::Secret;
+use host::boxed;
 use node::dialer::Dialer;
 use pacemaker_client::Connections;
 use pacemaker_raft::identity::{Identity, random_id};
@@ -44,7 +45,7 @@ use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sour
 use crate::duties::repositories::{
     AbandonedPreviews, OutdatedPreviews, Repositories, RepositoryWatches,
 };
-use crate::duties::runner::DutyLoop;
+use crate::duties::runner::Duties;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
 use crate::error::Error;
@@ -170,13 +171,7 @@ async fn start_with(
     let (leader, leader_loop) = LeaderLoop::new(proposer, replica, metrics, &nodes.connections);
     let (peers, fetches) = (group.peers.clone(), blobs.packages.fetches.clone());
     let status = status_source(&config, &nodes);
-    let members = Members::new(
-        proposer.clone(),
-        Arc::clone(replica),
-        peers,
-        fetches,
-        status,
-    );
+    let members = Members::new(proposer.clone(), replica.clone(), peers, fetches, status);
 
     let api = Arc::new(Api {
         sessions: crate::quota::Quota::new(ssh::COMMANDS_PER_USER_MAX),
@@ -203,8 +198,8 @@ async fn start_with(
         attempts: Attempts::default(),
         logins: Logins::default(),
         image_updates: crate::duties::images::ImageUpdates::new(proposer, &context),
-        context,
-        one_offs,
+        context: context.clone(),
+        one_offs: one_offs.clone(),
         certificates: Certificates::default(),
         node_key: config.node_key.clone(),
         member: identity.member,
@@ -215,82 +210,78 @@ async fn start_with(
     });
     let mut tasks = JoinSet::new();
     let crons_sent = start_crons(&mut tasks, &config, &api)?;
-    tasks.spawn(leader_loop.run(stop.clone()));
+    tasks.spawn(boxed(leader_loop.run(stop.clone())));
     start_duties(&mut tasks, &api, &stop);
-    tasks.spawn(members.run(stop.clone()));
-    let (context, one_offs) = (api.context.clone(), api.one_offs.clone());
-    tasks.spawn(ssh::serve(config.ssh, context, one_offs, stop.clone()));
+    tasks.spawn(boxed(members.run(stop.clone())));
+    let ssh = ssh::serve(config.ssh, context, one_offs, stop.clone());
+    tasks.spawn(boxed(ssh));
     let running = group.spawn(&mut tasks, proposer, &stop);
-    tasks.spawn(blobs.run(Arc::clone(replica), proposer.clone(), stop.clone()));
+    let blobs = blobs.run(Arc::clone(replica), proposer.clone(), stop.clone());
+    tasks.spawn(boxed(blobs));
     let routes = http::routes(&api, config.manual);
 
     let role = RoleTasks { tasks, crons_sent };
     Ok(Running {
         routes,
         metrics: scraper::scraper(metrics.clone(), proposer, replica),
-        finished: tokio::spawn(supervise(config, api, role, running)),
+        finished: host::spawn(supervise(config, api, role, running)),
     })
 }
 
 /// Starts the loops of the leader's duties, and the copying of logs, which every pacemaker does.
 fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let (proposer, context) = (&api.proposer, &api.context);
-    let duties = DutyLoop {
-        proposer: proposer.clone(),
-        replica: Arc::clone(&api.replica),
-        shutdown: stop.clone(),
-    };
-    crate::duties::health::start(tasks, &duties, api.examiner());
     let logs = api.instance_logs.clone();
-    tasks.spawn(logs.copy(proposer.clone(), stop.clone()));
-    let repositories = Repositories::new(proposer, context, &api.one_offs);
-
-    let services = ServiceDuty::new(proposer, context.clone(), &api.job_logs);
-    tasks.spawn(duties.clone().run(services));
-
-    tasks.spawn(duties.clone().run(api.image_updates.clone()));
-    tasks.spawn(duties.clone().run(api.meter()));
-    tasks.spawn(duties.clone().run(Expiries {
-        proposer: proposer.clone(),
-        replica: Arc::clone(&api.replica),
-    }));
-    tasks.spawn(duties.clone().run(IsolationRestarts {
-        proposer: proposer.clone(),
-    }));
-    tasks.spawn(duties.clone().run(Canaries {
-        proposer: proposer.clone(),
-        replica: Arc::clone(&api.replica),
-        statistics: Arc::clone(&api.statistics),
-    }));
-    tasks.spawn(duties.clone().run(Autoscaling {
-        waker: api.one_offs.waker(),
-        proposer: proposer.clone(),
-        replica: Arc::clone(&api.replica),
-        statistics: Arc::clone(&api.statistics),
-    }));
-    tasks.spawn(duties.clone().run(repositories.clone()));
-    tasks.spawn(
-        duties
-            .clone()
-            .run(RepositoryWatches::new(repositories.clone())),
-    );
-    tasks.spawn(duties.clone().run(OutdatedPreviews(repositories.clone())));
-    tasks.spawn(duties.clone().run(AbandonedPreviews(repositories)));
-    start_data_duties(tasks, api, &duties);
+    tasks.spawn(boxed(logs.copy(proposer.clone(), stop.clone())));
     let outage_monitor = OutageMonitor {
         proposer: proposer.clone(),
         sender: api.sender(),
     };
-    tasks.spawn(outage_monitor.clone().report_missing_leader(stop.clone()));
-    tasks.spawn(duties.clone().run(outage_monitor));
+    let reporting = outage_monitor.clone().report_missing_leader(stop.clone());
+    tasks.spawn(boxed(reporting));
+
+    let mut duties = Duties {
+        tasks,
+        proposer,
+        replica: &api.replica,
+        shutdown: stop,
+    };
+    crate::duties::health::start(&mut duties, api.examiner());
+    let repositories = Repositories::new(proposer, context, &api.one_offs);
+
+    let services = ServiceDuty::new(proposer, context.clone(), &api.job_logs);
+    duties.start(services);
+
+    duties.start(api.image_updates.clone());
+    duties.start(api.meter());
+    duties.start(Expiries {
+        proposer: proposer.clone(),
+        replica: Arc::clone(&api.replica),
+    });
+    duties.start(IsolationRestarts {
+        proposer: proposer.clone(),
+    });
+    duties.start(Canaries {
+        proposer: proposer.clone(),
+        replica: Arc::clone(&api.replica),
+        statistics: Arc::clone(&api.statistics),
+    });
+    duties.start(Autoscaling {
+        waker: api.one_offs.waker(),
+        proposer: proposer.clone(),
+        replica: Arc::clone(&api.replica),
+        statistics: Arc::clone(&api.statistics),
+    });
+    duties.start(repositories.clone());
+    duties.start(RepositoryWatches::new(repositories.clone()));
+    duties.start(OutdatedPreviews(repositories.clone()));
+    duties.start(AbandonedPreviews(repositories));
+    start_data_duties(api, &mut duties);
+    duties.start(outage_monitor);
     let spreading = SpreadDuty::new(proposer, &api.leader, &api.replica);
-    tasks.spawn(duties.clone().run(spreading));
-    tasks.spawn(
-        duties
-            .clone()
-            .run(CrowdedDisks::new(proposer, &api.members, &api.replica)),
-    );
-    tasks.spawn(duties.clone().run(AlertMonitor {
+    duties.start(spreading);
+    duties.start(CrowdedDisks::new(proposer, &api.members, &api.replica));
+    duties.start(AlertMonitor {
         proposer: proposer.clone(),
         sources: Sources {
             image_updates: api.image_updates.clone(),
@@ -299,52 +290,52 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
             statistics: Arc::clone(&api.statistics),
             leader: api.leader.clone(),
         },
-    }));
-    tasks.spawn(duties.clone().run(Deliveries {
+    });
+    duties.start(Deliveries {
         proposer: proposer.clone(),
         sender: api.sender(),
-    }));
-    start_name_duties(tasks, api, &duties);
+    });
+    start_name_duties(api, &mut duties);
 }
 
 /// Starts the duties for certificates and DNS records.
-fn start_name_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
+fn start_name_duties(api: &Api, duties: &mut Duties<'_>) {
     let certificates = CertificateIssuer::new(&api.proposer, &api.context);
-    tasks.spawn(duties.clone().run(RenewalInformation(certificates.clone())));
-    tasks.spawn(duties.clone().run(certificates));
-    tasks.spawn(duties.clone().run(AddressRecordDuty {
+    duties.start(RenewalInformation(certificates.clone()));
+    duties.start(certificates);
+    duties.start(AddressRecordDuty {
         proposer: api.proposer.clone(),
         context: api.context.clone(),
-    }));
+    });
 }
 
 /// Starts the duties that keep the data of services.
-fn start_data_duties(tasks: &mut JoinSet<()>, api: &Api, duties: &DutyLoop) {
+fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     let backups = api.backups();
-    tasks.spawn(duties.clone().run(Standbys {
+    duties.start(Standbys {
         proposer: api.proposer.clone(),
         context: api.context.clone(),
         backups: backups.clone(),
-    }));
-    tasks.spawn(duties.clone().run(JobProgress {
+    });
+    duties.start(JobProgress {
         replica: Arc::clone(&api.replica),
         logs: api.job_logs.clone(),
-    }));
-    tasks.spawn(duties.clone().run(FileStandbys(backups.clone())));
-    tasks.spawn(duties.clone().run(Rescues(backups.clone())));
-    tasks.spawn(duties.clone().run(DataDrains(backups.clone())));
-    tasks.spawn(duties.clone().run(Upgrades(backups.clone())));
-    tasks.spawn(duties.clone().run(OldDataDeletions(backups.clone())));
-    tasks.spawn(duties.clone().run(backups.clone()));
-    tasks.spawn(duties.clone().run(Archiver::new(&backups)));
-    tasks.spawn(duties.clone().run(Recoveries(backups.clone())));
-    tasks.spawn(duties.clone().run(Discards(backups.clone())));
-    tasks.spawn(duties.clone().run(TestRestores(backups.clone())));
+    });
+    duties.start(FileStandbys(backups.clone()));
+    duties.start(Rescues(backups.clone()));
+    duties.start(DataDrains(backups.clone()));
+    duties.start(Upgrades(backups.clone()));
+    duties.start(OldDataDeletions(backups.clone()));
+    duties.start(backups.clone());
+    duties.start(Archiver::new(&backups));
+    duties.start(Recoveries(backups.clone()));
+    duties.start(Discards(backups.clone()));
+    duties.start(TestRestores(backups.clone()));
     if let Some(writer) = api.backup_writer() {
         let runner = backups.clone();
-        tasks.spawn(duties.clone().run(ScheduledBackups { writer, runner }));
+        duties.start(ScheduledBackups { writer, runner });
     }
-    tasks.spawn(duties.clone().run(BackupSchedule(backups)));
+    duties.start(BackupSchedule(backups));
 }
 
 fn node_requests(config: &Config) -> Result<NodeRequests, Error> {
@@ -391,7 +382,7 @@ fn start_crons(
     };
     let sent = CancellationToken::new();
     let guard = sent.clone().drop_guard();
-    tasks.spawn(crons::run(parts, api.shutdown.clone(), guard));
+    tasks.spawn(boxed(crons::run(parts, api.shutdown.clone(), guard)));
     Ok(sent)
 }
 
@@ -433,9 +424,7 @@ async fn open_blobs(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(Error::Task)?
+    host::spawn_blocking(work).await.map_err(Error::Task)?
 }
 
 /// Waits until the log has been applied, creates the cluster if this is its founder, and then sets the pacemaker
@@ -468,7 +457,7 @@ async fn supervise(
 ) -> Result<(), Error> {
     let (proposer, stop) = (&api.proposer, &api.shutdown);
     let mut tasks = role.tasks;
-    let mut startup = tokio::spawn(become_ready(config, Arc::clone(&api), stop.clone()));
+    let mut startup = host::spawn(become_ready(config, Arc::clone(&api), stop.clone()));
     let mut ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
         error = proposer.failed() => {

@@ -386,7 +386,7 @@ async fn supervise(
             }
         }
     };
-    if let Err(error) = tokio::task::spawn_blocking(finish_log).await {
+    if let Err(error) = host::spawn_blocking(finish_log).await {
         tracing::error!(%error, "could not finish the access log");
     }
     outcome

@@ -408,7 +408,7 @@ async fn install(tables: &Arc<Tables>, table: &Arc<RoutingTable>, file: &TableFi
         return save_and_install(tables, table, file);
     }
     let (tables, table, file) = (Arc::clone(tables), Arc::clone(table), file.clone());
-    tokio::task::spawn_blocking(move || save_and_install(&tables, &table, &file))
+    host::spawn_blocking(move || save_and_install(&tables, &table, &file))
         .await
         .unwrap_or_default()
 }
@@ -435,7 +435,7 @@ async fn persist(file: TableFile, mut to_save: watch::Receiver<Option<Arc<Routin
             continue;
         };
         let file = file.clone();
-        match tokio::task::spawn_blocking(move || file.save(&table)).await {
+        match host::spawn_blocking(move || file.save(&table)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::error!(

@@ -79,7 +79,7 @@ impl AddressWatcher {
         );
         let pacemakers = self.membership.client.endpoints();
         // Resolving a name may block.
-        let task = tokio::task::spawn_blocking(move || {
+        let task = host::spawn_blocking(move || {
             (
                 current.is_lost(),
                 configured.detect_change(&original, &current, &pacemakers),

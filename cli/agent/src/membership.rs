@@ -252,7 +252,7 @@ impl Membership {
     /// Keeps the same key, so that an interruption leaves a consistent identity.
     async fn renew_once(&self) -> Result<Timestamp, String> {
         let (directory, tls) = (Arc::clone(&self.directory), self.tls.clone());
-        let signed = tokio::task::spawn_blocking(move || renew_locally(&directory, &tls))
+        let signed = host::spawn_blocking(move || renew_locally(&directory, &tls))
             .await
             .map_err(|error| error.to_string())??;
         if signed {
@@ -277,7 +277,7 @@ impl Membership {
             .map_err(|error| error_chain(&error))?;
         self.set_pacemakers(answer.pacemakers);
         let directory = Arc::clone(&self.directory);
-        tokio::task::spawn_blocking(move || directory.save_identity(&identity, None))
+        host::spawn_blocking(move || directory.save_identity(&identity, None))
             .await
             .map_err(|error| error.to_string())?
             .map_err(|error| error_chain(&error))?;

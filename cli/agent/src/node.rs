@@ -136,12 +136,12 @@ impl Start<'_> {
             gate: Gate::new(Vec::new()),
         };
         let collector = starter.statistics.clone().run(starter.shutdown.clone());
-        starter.roles.watch("statistics", tokio::spawn(collector));
+        starter.roles.watch("statistics", host::spawn(collector));
         let server = starter
             .port
             .clone()
             .serve(listener, machine, starter.shutdown.clone());
-        starter.roles.watch("API", tokio::spawn(server));
+        starter.roles.watch("API", host::spawn(server));
     }
 
     /// Roles that serve requests start first, because they depend on no others.
@@ -154,7 +154,7 @@ impl Start<'_> {
             )
             .await;
             let following = keeper.follow(self.client.clone(), self.starter.shutdown.clone());
-            self.starter.roles.watch("tunnel", tokio::spawn(following));
+            self.starter.roles.watch("tunnel", host::spawn(following));
         }
         if self.plan.roles.contains(&Role::Heart) {
             self.heart().await?;
@@ -280,13 +280,13 @@ impl Start<'_> {
             instance_address: self.instance_address.take(),
         };
         let roles = &mut self.starter.roles;
-        roles.watch("description", tokio::spawn(membership.clone().describe()));
-        roles.watch("address of the machine", tokio::spawn(watcher.follow()));
-        roles.watch("renewal", tokio::spawn(membership.clone().renew()));
+        roles.watch("description", host::spawn(membership.clone().describe()));
+        roles.watch("address of the machine", host::spawn(watcher.follow()));
+        roles.watch("renewal", host::spawn(membership.clone().renew()));
         if self.plan.roles.contains(&Role::Heart) {
             roles.watch(
                 "search for programs",
-                tokio::spawn(
+                host::spawn(
                     membership
                         .clone()
                         .follow_programs(self.plan.sandboxes.clone()),
@@ -294,13 +294,13 @@ impl Start<'_> {
             );
         }
         let following = membership.follow_pacemakers();
-        roles.watch("list of pacemakers", tokio::spawn(following));
+        roles.watch("list of pacemakers", host::spawn(following));
         let clock = ClockDifference::default();
         let compared = clock.clone();
         let port = &self.starter.port;
         port.add_metrics(Arc::new(move |_| compared.metrics()));
         let clock_task = clock.follow(self.client.clone(), self.starter.shutdown.clone());
-        roles.watch("comparison of clocks", tokio::spawn(clock_task));
+        roles.watch("comparison of clocks", host::spawn(clock_task));
         Ok(())
     }
 

@@ -16,7 +16,7 @@ pub(crate) async fn next_change(known: &Runtimes, offered: impl Fn() -> Runtimes
     let mut ticker = host::aligned_ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
-        let search = tokio::task::spawn_blocking(heart::runtimes::search_again);
+        let search = host::spawn_blocking(heart::runtimes::search_again);
         if let Some(offered) = search.await.unwrap_or_default().then(&offered)
             && offered != *known
         {

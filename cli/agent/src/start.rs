@@ -44,7 +44,7 @@ impl Starter<'_> {
         };
         let started = plan.start().await;
         self.roles
-            .watch("pacemaker", tokio::spawn(plan.supervise(started)));
+            .watch("pacemaker", host::spawn(plan.supervise(started)));
     }
 
     /// Starts the heart; returns the sender that tells it about a new address of the machine.

@@ -82,7 +82,7 @@ impl Statistics {
             before += elapsed;
             let elapsed = Span(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX));
             // Writing to disk may block.
-            let ticked = tokio::task::spawn_blocking(move || {
+            let ticked = host::spawn_blocking(move || {
                 collector.tick(now(), elapsed);
                 if is_last {
                     collector.end_minute();

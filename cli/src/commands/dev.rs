@@ -144,7 +144,7 @@ async fn foreground(
         signal = signals.next() => Ok(Err(signal)),
     };
     #[cfg(test)]
-    roles.watch("faulty role", tokio::spawn(tests::panic()));
+    roles.watch("faulty role", host::spawn(tests::panic()));
     let node = match started {
         Ok(Ok(node)) => node,
         // Applications of an earlier process may be running, and a heart that has started may have started more.

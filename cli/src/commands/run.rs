@@ -247,7 +247,7 @@ fn forward_input(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
             }
         }
     });
-    tokio::spawn(async move {
+    host::spawn(async move {
         let mut changes = signal(SignalKind::window_change()).ok();
         // Keeps the sender until the command ends: closing the stream would end the request.
         loop {

@@ -29,6 +29,8 @@ pub use mount::check_mounted;
 pub use random::random_below;
 pub use removal::remove_if_present;
 pub use size::directory_size;
-pub use tasks::{aligned_ticker, blocking, next_aligned_tick, ticker};
+pub use tasks::{
+    BoxedTask, aligned_ticker, blocking, boxed, next_aligned_tick, spawn, spawn_blocking, ticker,
+};
 pub use tcp::{TCP_ESTABLISHED, TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
 pub use terminal::printable;

@@ -1,10 +1,38 @@
 //! Blocking work and regular checks in asynchronous code.
 
+use std::any::Any;
 use std::io;
+use std::pin::Pin;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
+
+/// A future without its type. tokio compiles some hundred functions for each type of task, so tasks share this one.
+pub type BoxedTask<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Turns a future into a [`BoxedTask`].
+pub fn boxed<T>(task: impl Future<Output = T> + Send + 'static) -> BoxedTask<T> {
+    Box::pin(task)
+}
+
+/// [`tokio::spawn`] with a [`BoxedTask`].
+pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(boxed(task))
+}
+
+/// [`tokio::task::spawn_blocking`], compiled once for all types of work. The work starts immediately.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> + Unpin {
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+    let mut task = tokio::task::spawn_blocking(work);
+    std::future::poll_fn(move |context| {
+        let result = Pin::new(&mut task).poll(context);
+        result.map_ok(|value| *value.downcast().expect("the work returns a T"))
+    })
+}
 
 /// Runs work on a thread that may block.
 ///
@@ -13,9 +41,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(io::Error::other)?
+    spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 /// An interval that does not catch up after a stall. Its first tick is immediate.

@@ -32,7 +32,7 @@ pub fn json_lines(
     let lines: FoundLines = Box::new(std::iter::once(search).flat_map(begin).fuse());
     stream::try_unfold(lines, |lines| async move {
         let permit = SEARCH_PERMITS.acquire().await.map_err(io::Error::other)?;
-        let chunk = tokio::task::spawn_blocking(move || {
+        let chunk = host::spawn_blocking(move || {
             let _permit = permit;
             next_chunk(lines)
         });

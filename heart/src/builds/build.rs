@@ -196,7 +196,7 @@ impl Shared {
             planner.make_writable(&work_dir, owner)
         })
         .await?;
-        tokio::task::spawn_blocking(move || {
+        host::spawn_blocking(move || {
             let Some(lease) = lease else {
                 return std::fs::create_dir_all(&target)
                     .map_err(|error| failure_of(FailureCode::Disk, &error));
@@ -516,7 +516,7 @@ fn with_run(
 
 /// Packs the result of the commands, with modes and times, because compiled files contain the times of their sources.
 async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
-    let packed = tokio::task::spawn_blocking(move || {
+    let packed = host::spawn_blocking(move || {
         Contents::from_build(&code).and_then(|contents| contents.pack(&file, &|_| {}))
     });
     let packed = packed

@@ -158,7 +158,7 @@ impl Executor {
 
     /// Starts a task that the heart awaits before it exits.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(task);
+        self.tasks.spawn(host::boxed(task));
     }
 
     /// Kills what is left of this run of an instance, unless a task is already doing so.

@@ -60,10 +60,10 @@ pub(crate) fn serve(
         keep_store: client.keep.as_ref().map(|keep| data.join(&keep.directory)),
         data,
     };
-    Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
+    Ok(Some(AbortOnDropHandle::new(host::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let (_start_guard, freezer) = (starts.write().await, freezer.clone());
-            let outcome = tokio::task::spawn_blocking(move || freezer.handle(stream.into_std()?));
+            let outcome = host::spawn_blocking(move || freezer.handle(stream.into_std()?));
             if let Err(error) = outcome.await.map_err(io::Error::from).flatten() {
                 tracing::warn!(%error, "could not keep an application frozen while its files were copied");
             }

@@ -48,9 +48,7 @@ impl KeepLocks {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(work).await;
-    let done = done.map_err(io::Error::other).flatten();
-    done.map_err(|error| disk(&error))
+    host::blocking(work).await.map_err(|error| disk(&error))
 }
 
 pub(crate) fn disk(error: &io::Error) -> Failure {

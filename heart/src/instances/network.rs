@@ -179,7 +179,7 @@ impl FirewallKeeper {
         let Self {
             firewall, snapshot, ..
         } = self.clone();
-        let update = tokio::task::spawn_blocking(move || {
+        let update = host::spawn_blocking(move || {
             firewall.update(&assignment, || {
                 snapshot
                     .borrow()

@@ -82,7 +82,7 @@ pub(crate) fn begin(
         let _permit = permit;
         let id = run.assigned.id;
         let root = task.directories.root().to_owned();
-        let released = tokio::task::spawn_blocking(move || disk_reserve::release_if_full(&root));
+        let released = host::spawn_blocking(move || disk_reserve::release_if_full(&root));
         if let Ok(Err(error)) = released.await {
             tracing::warn!(%error, "could not make room for a one-off command");
         }
@@ -96,7 +96,7 @@ pub(crate) fn begin(
             super::keep::save_replaced(&directory)?;
             remove_if_present(directory.root())
         };
-        let removed = tokio::task::spawn_blocking(remove).await;
+        let removed = host::spawn_blocking(remove).await;
         if !matches!(removed, Ok(Ok(()))) {
             tracing::warn!(%id, "could not remove the files of a one-off command: the next start of the agent removes them");
         }
@@ -139,7 +139,7 @@ async fn run_command(
     }
     let directory = executor.directories.instance(assigned.id);
     let secrets = environment::secrets_of(&assigned);
-    let masks = tokio::task::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new));
+    let masks = host::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new));
     let masks = masks
         .await
         .map_err(not_started("prepare the masking of secrets"))?;
@@ -162,7 +162,7 @@ async fn run_command(
         size,
     } = ours;
     let disconnected = cancelled.clone();
-    let input_task = tokio::spawn(async move {
+    let input_task = host::spawn(async move {
         let writer = forward_input(input, writer, size).await;
         // The request stays open as long as the caller waits for the response.
         disconnected.cancel();
@@ -172,7 +172,7 @@ async fn run_command(
         let keep_output = run.keeps_output && kind == FrameKind::Output;
         let masks = masks.clone().filter(|_| !keep_output);
         let masker = masks.map(Masker::new);
-        tokio::spawn(print(
+        host::spawn(print(
             kind,
             file,
             Masking {
@@ -323,7 +323,7 @@ async fn forward_input(
                     };
                     // If the program does not read, this blocks a thread until it ends.
                     let write = move || file.write_all(&content).map(|()| file);
-                    let written = tokio::task::spawn_blocking(write).await;
+                    let written = host::spawn_blocking(write).await;
                     writer = written.ok().and_then(Result::ok);
                 }
                 // A terminal signals the end of input by a character.

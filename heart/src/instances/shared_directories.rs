@@ -32,7 +32,7 @@ pub(crate) async fn check(
         let checking = async {
             let permit = CHECKS.acquire().await.map_err(io::Error::other)?;
             let directory = directory.clone();
-            let thread = tokio::task::spawn_blocking(move || {
+            let thread = host::spawn_blocking(move || {
                 let _permit = permit;
                 claim(&directory, user)
             });

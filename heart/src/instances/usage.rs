@@ -105,7 +105,7 @@ impl UsageMonitor {
             let directories = self.executor.directories.clone();
             let round = rounds;
             rounds = rounds.wrapping_add(u32::from(is_round));
-            let polled = tokio::task::spawn_blocking(move || {
+            let polled = host::spawn_blocking(move || {
                 sync_runs(&mut runs, &reports, &directories);
                 let mut active = Vec::new();
                 for report in &reports {
@@ -290,7 +290,7 @@ impl Executor {
     /// Reports an instance that ended or could not start, if it has written too much: a full disk may be the cause.
     pub(crate) async fn check_written(&self, instance: InstanceId) {
         let directory = self.directories.instance(instance);
-        let checked = tokio::task::spawn_blocking(move || {
+        let checked = host::spawn_blocking(move || {
             let runs = [directory.startup(), directory.run()];
             runs.iter().find_map(|run| {
                 let sandbox = StoredSpecification::read(run).ok()?.specification.sandbox?;

@@ -100,8 +100,7 @@ pub(crate) async fn enforce_limits(
         .is_some()
     {
         let (directories, assignment) = (directories.clone(), assignments.borrow().clone());
-        let checked =
-            tokio::task::spawn_blocking(move || check(&directories, assignment.as_deref()));
+        let checked = host::spawn_blocking(move || check(&directories, assignment.as_deref()));
         if let Err(error) = checked.await.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "could not remove old lines from the logs of instances");
         }

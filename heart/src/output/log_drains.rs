@@ -118,7 +118,7 @@ impl LogDrains {
                 RunningDrain {
                     assigned: assigned.clone(),
                     progress,
-                    _sender: AbortOnDropHandle::new(tokio::spawn(sender)),
+                    _sender: AbortOnDropHandle::new(host::spawn(sender)),
                 }
             });
             self.running.insert(assigned.id, running);
@@ -156,7 +156,7 @@ impl LogDrains {
 
 /// Runs work on a thread that may block.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    match host::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down, and is about to drop this task.

@@ -450,7 +450,7 @@ impl UnusablePackage {
 async fn blocking(
     work: impl FnOnce() -> Result<(), Failure> + Send + 'static,
 ) -> Result<(), Failure> {
-    tokio::task::spawn_blocking(work)
+    host::spawn_blocking(work)
         .await
         .map_err(|error| failure_of(FailureCode::Disk, &error))?
 }

@@ -73,7 +73,7 @@ impl Runs {
         };
         let spawner = Arc::clone(&self.spawner);
         let crash = self.crash;
-        let launched = tokio::task::spawn_blocking(move || {
+        let launched = host::spawn_blocking(move || {
             crash.at(CrashPoint::BeforeSpawn);
             let launched = launch(&spawner, &specification, &run_directory);
             crash.at(CrashPoint::AfterSpawn);

@@ -56,7 +56,7 @@ impl Client {
             .get(&packages::SOURCE, application, &NoQuery {})
             .await?;
         let path = file.to_owned();
-        let composing = tokio::task::spawn_blocking(move || {
+        let composing = host::spawn_blocking(move || {
             let recipe = Recipe::of(&known, &parts_of(File::open(&path)?)?);
             let sent = recipe.sent();
             let is_worth_it = sent <= SENT_MAX_BYTES && sent < recipe.length() / 2;

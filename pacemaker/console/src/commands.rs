@@ -117,7 +117,7 @@ pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(
     };
     // A browser reads no response before it has sent the whole file, even if nothing wants the rest.
     let (sender, mut receiver) = mpsc::channel(QUEUED);
-    tokio::spawn(async move {
+    host::spawn(async move {
         let mut chunks = bytes_of(rest).chain(chunks);
         while let Some(chunk) = chunks.next().await {
             let is_last = chunk.is_err();
@@ -192,7 +192,7 @@ pub(crate) fn respond(
 ) -> Response {
     let (sender, receiver) = mpsc::channel(1);
     let shutdown = visitor.console.shutdown.clone();
-    tokio::spawn(async move {
+    host::spawn(async move {
         let message = match shutdown.run_until_cancelled(work).await {
             Some(Ok(Outcome::Go(path))) => json!({ "go": path }),
             Some(Ok(Outcome::Show(part))) => json!({ "show": part.into_string() }),

@@ -142,7 +142,7 @@ impl Positions {
 pub(crate) fn job(visitor: Visitor, id: JobId, offset: u64) -> Response {
     let (sender, receiver) = mpsc::channel(QUEUE_SIZE);
     let visitor = visitor.watching();
-    tokio::spawn(async move {
+    host::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
         tokio::select! {
             () = follow_job(visitor, id, offset, &sender) => {}
@@ -204,7 +204,7 @@ pub(crate) fn application(
 ) -> Response {
     let (sender, receiver) = mpsc::channel(QUEUE_SIZE);
     let visitor = visitor.watching();
-    tokio::spawn(async move {
+    host::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
         let follower = LogFollower {
             visitor,

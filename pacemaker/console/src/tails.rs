@@ -148,7 +148,7 @@ impl Tails {
         let (sender, receiver) = broadcast::channel(CHUNKS_KEPT);
         let sender = Arc::new(sender);
         tails.insert(log, Arc::downgrade(&sender));
-        tokio::spawn(tail(visitor.clone(), log, offset, sender));
+        host::spawn(tail(visitor.clone(), log, offset, sender));
         receiver
     }
 }

@@ -70,7 +70,7 @@ impl Proposer {
     /// Installs a complete snapshot from the leader.
     pub async fn install_snapshot(&self, received: ReceivedSnapshot) -> PeerResponse {
         let bytes = received.bytes.clone();
-        let decoded = tokio::task::spawn_blocking(move || Image::decode(&bytes)).await;
+        let decoded = host::spawn_blocking(move || Image::decode(&bytes)).await;
         let meta = match decoded {
             Ok(Ok(image)) => image.meta,
             Ok(Err(error)) => return PeerResponse::Refused(error.to_string()),
@@ -152,7 +152,7 @@ impl AppendStream {
         let is_current = matches!(&self.current, Some((current, _)) if *current == stream);
         if !is_current {
             let (sender, receiver) = mpsc::channel(APPEND_QUEUE_MAX);
-            tokio::spawn(run(self.proposer.clone(), receiver, self.answers.clone()));
+            host::spawn(run(self.proposer.clone(), receiver, self.answers.clone()));
             self.current = Some((stream, sender));
         }
         if let Some((_, sender)) = &self.current

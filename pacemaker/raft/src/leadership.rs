@@ -17,7 +17,7 @@ pub(super) type Leadership = watch::Receiver<RaftServerMetrics<TypeConfig>>;
 pub(super) fn follow(raft: &Raft) -> Leadership {
     let mut source = raft.server_metrics();
     let (sender, receiver) = watch::channel(without_contact(&source.borrow_and_update()));
-    tokio::spawn(async move {
+    host::spawn(async move {
         while source.changed().await.is_ok() {
             let newest = without_contact(&source.borrow_and_update());
             if *sender.borrow() != newest {

@@ -135,7 +135,7 @@ pub async fn start(
     let (log, machine) = {
         let directory = directory.to_owned();
         let (replica, metrics) = (Arc::clone(&replica), metrics.clone());
-        tokio::task::spawn_blocking(move || open(&directory, replica, &metrics))
+        host::spawn_blocking(move || open(&directory, replica, &metrics))
             .await
             .map_err(|error| OpenError::Start(error.into()))??
     };

@@ -36,7 +36,7 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{mpsc, oneshot};
 
 #[cfg(not(test))]
-use tokio::task::spawn_blocking;
+use host::spawn_blocking;
 
 use self::appender::Appender;
 use self::disk::Disk;

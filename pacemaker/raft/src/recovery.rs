@@ -95,7 +95,7 @@ impl Survivor {
                 Ok(open(&directory, replica, &LogMetrics::default())?)
             }
         };
-        let opened = tokio::task::spawn_blocking(opening).await;
+        let opened = host::spawn_blocking(opening).await;
         let (mut log, mut machine) = opened.map_err(io::Error::other)??;
         let last = log.get_log_state().await?.last_log_id;
         let first = machine.applied().map_or(0, |applied| applied.index() + 1);
@@ -159,8 +159,7 @@ impl Survivor {
         self.log.save_vote(&vote).await?;
         let (member, mut machine) = (self.member, self.machine);
         let writing = move || machine.bootstrap(member, first_id, elapsed);
-        let written = tokio::task::spawn_blocking(writing).await;
-        written.map_err(io::Error::other)??;
+        host::blocking(writing).await?;
         self.log.purge(first_id).await?;
         // Answered only when every earlier write to the log is on disk.
         self.log.save_vote(&vote).await?;

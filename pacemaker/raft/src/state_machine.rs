@@ -20,7 +20,7 @@ use pacemaker_core::command::{AdoptProtocol, Command, Outcome, Rejection};
 use tokio::sync::watch;
 
 #[cfg(not(test))]
-use tokio::task::spawn_blocking;
+use host::spawn_blocking;
 
 use crate::replica::{Replica, ReplicaState, has_changed};
 #[cfg(test)]

@@ -59,8 +59,8 @@ fn set_priority(nice: i32) {
 /// Runs the blocking part of a request or a duty on another thread. If it panics, only this task fails.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> tokio::task::JoinHandle<T> {
-    tokio::task::spawn_blocking(|| {
+) -> impl Future<Output = Result<T, tokio::task::JoinError>> + Unpin {
+    host::spawn_blocking(|| {
         // This bypasses the panic hook.
         host::bugs::contain_blocking(work)
             .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error.to_string())))

@@ -18,9 +18,8 @@ use pacemaker_core::records::health::ReleaseWatch;
 use pacemaker_raft::{Proposer, Replica};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::task::JoinSet;
 
-use super::runner::{DutyLoop, propose_as_platform};
+use super::runner::{Duties, propose_as_platform};
 use crate::leader::Leader;
 use crate::monitoring::statistics::Rounds;
 use crate::nodes::requests::NodeRequests;
@@ -45,16 +44,12 @@ pub(crate) struct Examiner {
 }
 
 /// Starts all duties.
-pub(crate) fn start(tasks: &mut JoinSet<()>, duties: &DutyLoop, examiner: Examiner) {
-    tasks.spawn(duties.clone().run(pages::PageChecks(examiner.clone())));
-    tasks.spawn(duties.clone().run(hung::HungInstances(examiner.clone())));
-    tasks.spawn(duties.clone().run(hung::RollbackBlockers(examiner.clone())));
-    tasks.spawn(
-        duties
-            .clone()
-            .run(traffic::ReleaseWatches(examiner.clone())),
-    );
-    tasks.spawn(duties.clone().run(traffic::Troubles(examiner)));
+pub(crate) fn start(duties: &mut Duties<'_>, examiner: Examiner) {
+    duties.start(pages::PageChecks(examiner.clone()));
+    duties.start(hung::HungInstances(examiner.clone()));
+    duties.start(hung::RollbackBlockers(examiner.clone()));
+    duties.start(traffic::ReleaseWatches(examiner.clone()));
+    duties.start(traffic::Troubles(examiner));
 }
 
 impl Examiner {

@@ -5,17 +5,17 @@
 //! A duty's tasks run only while this pacemaker leads. The next leader finds what is still due in the state, and starts
 //! again. So a task must be repeatable, and must record its result in the log.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use host::bugs::contain;
+use host::{BoxedTask, boxed};
 use pacemaker_core::State;
 use pacemaker_core::command::Command;
 use pacemaker_core::records::users::{Author, PLATFORM};
 use pacemaker_raft::{Proposer, Replica};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -78,38 +78,52 @@ pub(crate) enum AttemptOutcome {
     RetryAfter(Duration),
 }
 
-/// What the loops of all duties need.
-#[derive(Clone, Debug)]
-pub(crate) struct DutyLoop {
-    pub(crate) proposer: Proposer,
-    pub(crate) replica: Arc<Replica>,
-    pub(crate) shutdown: CancellationToken,
+/// Starts the loops of duties.
+#[derive(Debug)]
+pub(crate) struct Duties<'a> {
+    pub(crate) tasks: &'a mut JoinSet<()>,
+    pub(crate) proposer: &'a Proposer,
+    pub(crate) replica: &'a Arc<Replica>,
+    pub(crate) shutdown: &'a CancellationToken,
 }
 
-impl DutyLoop {
+/// The work of a duty in one term, without the duty's type.
+type TermWork = Box<dyn Fn(u64) -> BoxedTask + Send + Sync>;
+
+impl Duties<'_> {
     /// Carries out a duty whenever this pacemaker leads, until `shutdown`.
-    pub(crate) async fn run<D: Duty>(self, duty: D) {
-        loop {
-            let status = self.proposer.status();
-            tokio::select! {
-                () = self.shutdown.cancelled() => return,
-                () = self.proposer.leadership_changed(status) => {}
-                () = self.lead(duty.clone(), status.term), if status.is_leader => {}
-            }
+    pub(crate) fn start(&mut self, duty: impl Duty) {
+        let replica = Arc::clone(self.replica);
+        let work: TermWork = Box::new(move |term| {
+            let (mut duty, replica) = (duty.clone(), Arc::clone(&replica));
+            duty.begin(term);
+            Box::pin(async move { work(duty, &replica).await })
+        });
+        let (proposer, shutdown) = (self.proposer.clone(), self.shutdown.clone());
+        self.tasks.spawn(boxed(run(work, proposer, shutdown)));
+    }
+}
+
+async fn run(work: TermWork, proposer: Proposer, shutdown: CancellationToken) {
+    loop {
+        let status = proposer.status();
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            () = proposer.leadership_changed(status) => {}
+            () = lead(&work, &proposer, status.term), if status.is_leader => {}
         }
     }
+}
 
-    async fn lead<D: Duty>(&self, mut duty: D, term: u64) {
-        // What earlier leaders have done must not be done again.
-        while let Err(error) = self.proposer.barrier_as_leader().await {
-            tracing::debug!(%error, "could not catch up with earlier leaders yet: trying again");
-            tokio::time::sleep_until(Instant::now() + CATCH_UP_DELAY).await;
-        }
-        duty.begin(term);
-        // The panic hook has logged the bug. Afterwards, the duty begins again.
-        if contain(work(duty, &self.replica)).await.is_err() {
-            tokio::time::sleep_until(Instant::now() + PANIC_DELAY).await;
-        }
+async fn lead(work: &TermWork, proposer: &Proposer, term: u64) {
+    // What earlier leaders have done must not be done again.
+    while let Err(error) = proposer.barrier_as_leader().await {
+        tracing::debug!(%error, "could not catch up with earlier leaders yet: trying again");
+        tokio::time::sleep_until(Instant::now() + CATCH_UP_DELAY).await;
+    }
+    // The panic hook has logged the bug. Afterwards, the duty begins again.
+    if contain(work(term)).await.is_err() {
+        tokio::time::sleep_until(Instant::now() + PANIC_DELAY).await;
     }
 }
 
@@ -118,21 +132,18 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
     let mut changes = replica.changes();
     let mut clock = host::ticker(POLL_INTERVAL);
     let mut tasks = JoinSet::new();
-    let mut running = BTreeSet::new();
+    let mut running = BTreeMap::<D::Key, AbortHandle>::new();
     loop {
         // A task that has ended may be due again, and a duty may name it only once.
-        while let Some(Ok(key)) = tasks.try_join_next() {
-            running.remove(&key);
-        }
+        while tasks.try_join_next().is_some() {}
+        running.retain(|_, task| !task.is_finished());
         for (key, task) in replica.read(|state| duty.due(state)) {
-            if running.len() < D::CONCURRENCY && running.insert(key.clone()) {
-                tasks.spawn(complete(duty.clone(), task).map(|()| key));
+            if running.len() < D::CONCURRENCY && !running.contains_key(&key) {
+                running.insert(key, tasks.spawn(boxed(complete(duty.clone(), task))));
             }
         }
         tokio::select! {
-            Some(Ok(key)) = tasks.join_next() => {
-                running.remove(&key);
-            }
+            Some(_) = tasks.join_next() => {}
             _ = changes.changed() => {}
             _ = clock.tick() => {}
         }

@@ -189,10 +189,10 @@ impl Standbys {
             let ended = async move {
                 let (client, connection) = config.connect(tokio_postgres::NoTls).await?;
                 // The query reports its errors.
-                tokio::spawn(connection);
+                host::spawn(connection);
                 client.execute(END_REPLICATION, &[&age]).await
             };
-            tokio::spawn(tokio::time::timeout(RECONNECT_INTERVAL, async move {
+            host::spawn(tokio::time::timeout(RECONNECT_INTERVAL, async move {
                 if let Err(error) = ended.await {
                     tracing::warn!(%error, "could not end the unencrypted connection of a standby");
                 }
@@ -207,7 +207,7 @@ impl Standbys {
         let (_, task) = watch.archiving.get_or_insert_with(|| {
 let (backups, now) = (self.backups.clone(), self.context.replica.now());
 let key = (served.application, served.service);
-(epoch, tokio::spawn(async move {
+(epoch, host::spawn(async move {
 let archived = tokio::time::timeout(ARCHIVE_TIMEOUT, contain(backups.archive_until(&key, now))).await;
 if let Err(error) = archived.map_err(io::Error::from).flatten().flatten() {
 tracing::warn!(application = %key.0, %error, "could not archive the log that a new standby lacks");

@@ -192,7 +192,7 @@ impl Gate {
             return;
         };
         let proposer = self.api.proposer.clone();
-        tokio::spawn(async move {
+        host::spawn(async move {
             let command = Command::RecordTokenUse(RecordTokenUse { token });
             if let Err(error) = proposer.propose(command).await {
                 tracing::debug!(%error, "could not record the use of a token");

@@ -138,7 +138,7 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
     let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(&error));
     let (client, connection) = connected.map_err(unreachable)?;
     // This task ends when the client is dropped.
-    tokio::spawn(async move {
+    host::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to PostgreSQL failed");
         }

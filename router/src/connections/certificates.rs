@@ -85,7 +85,7 @@ impl CertificateWatcher {
             self.file.clone(),
             self.tables.cluster(),
         );
-        let task = tokio::task::spawn_blocking(move || {
+        let task = host::spawn_blocking(move || {
             if let Err(error) = file.save(&newer, cluster) {
                 tracing::error!(%error, "could not save the certificates: a restart would use older ones");
             }

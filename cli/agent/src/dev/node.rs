@@ -136,12 +136,12 @@ impl Start<'_> {
             gate: Gate::new(hashes),
         };
         let collector = starter.statistics.clone().run(starter.shutdown.clone());
-        starter.roles.watch("statistics", tokio::spawn(collector));
+        starter.roles.watch("statistics", host::spawn(collector));
         let server = starter
             .port
             .clone()
             .serve(listener, machine, starter.shutdown.clone());
-        starter.roles.watch("API", tokio::spawn(server));
+        starter.roles.watch("API", host::spawn(server));
         Ok(())
     }
 
@@ -276,7 +276,7 @@ impl Start<'_> {
             .run_until_cancelled_owned(registering);
         self.starter.roles.watch(
             "registration",
-            tokio::spawn(async { task.await.map_or(Ok(()), Err::<(), Infallible>) }),
+            host::spawn(async { task.await.map_or(Ok(()), Err::<(), Infallible>) }),
         );
     }
 

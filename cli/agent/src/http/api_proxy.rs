@@ -54,7 +54,7 @@ pub(crate) async fn open(
     };
     roles.watch(
         "API proxy",
-        tokio::spawn(serve(forwarder, listener, shutdown)),
+        host::spawn(serve(forwarder, listener, shutdown)),
     );
     let secret = Secret::new(secret);
     Ok(ApiProxy { address, secret })
@@ -132,7 +132,7 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
     match forwarder.relay.forward(request, visitor).await {
         Ok(mut answer) => {
             if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-                tokio::spawn(join(client_side, hyper::upgrade::on(&mut answer)));
+                host::spawn(join(client_side, hyper::upgrade::on(&mut answer)));
             }
             answer.map(Body::new)
         }

@@ -12,8 +12,8 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use common::api::disks::{CHECK, DiskCheck, DiskMeasurement, DiskPart, MEASURE_NODE, SLOW_WRITE};
+use host::spawn_blocking;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 /// The file that a check writes, in the data directory.
 const CHECK_FILE: &str = "disk-check";

@@ -79,7 +79,7 @@ impl<F: Future<Output: Send + 'static> + Send + 'static> hyper::rt::Executor<F>
     for RequestExecutor
 {
     fn execute(&self, request: F) {
-        tokio::spawn(contain(request));
+        host::spawn(contain(request));
     }
 }
 

@@ -40,7 +40,7 @@ async fn handle_query(
     let _permit = route.permits.acquire().await;
     let statistics = route.statistics.clone();
     let reading = move || statistics.answer(&query, now()).to_bytes();
-    match tokio::task::spawn_blocking(reading).await {
+    match host::spawn_blocking(reading).await {
         Ok(bytes) => {
             let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
             (headers, bytes).into_response()

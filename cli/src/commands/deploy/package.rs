@@ -229,7 +229,7 @@ async fn blocking<Done: Send + 'static>(
     action: &str,
     work: impl FnOnce() -> Result<Done, PackError> + Send + 'static,
 ) -> CommandResult<Done> {
-    match tokio::task::spawn_blocking(work).await {
+    match host::spawn_blocking(work).await {
         Ok(done) => done.map_err(|error| pack_error(action, &error)),
         Err(error) => Err(CommandError::failed(action, error.to_string())),
     }

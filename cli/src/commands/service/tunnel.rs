@@ -98,7 +98,7 @@ impl Tunnel {
                 Err(error) => return error.to_string(),
             };
             let (client, request) = (client.clone(), self.request.clone());
-            tokio::spawn(async move {
+            host::spawn(async move {
                 if let Err(reason) = relay(&client, application, request, socket).await {
                     write_stderr(&format!("a connection ended: {reason}"));
                 }

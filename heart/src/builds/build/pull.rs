@@ -61,7 +61,7 @@ impl Shared {
         let cache = LayerCache(self.directories.layers(assigned.subject.application_id));
         let (restoring, packages) = (cache.clone(), Arc::clone(&self.packages));
         let directory = collected.to_owned();
-        let missing = tokio::task::spawn_blocking(move || {
+        let missing = host::spawn_blocking(move || {
             blobs.retain(|path, _| !restoring.restore(path).unwrap_or(false));
             // The package is a second copy of all layers.
             packages

@@ -140,9 +140,7 @@ fn interrupted(assigned: &AssignedBuild) -> Failure {
 async fn blocking_with<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    let result = tokio::task::spawn_blocking(work).await;
-    let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
-    result.map_err(|error| {
+    host::blocking(work).await.map_err(|error| {
         let text = format!("could not record that the commands run: {error}");
         failure(FailureCode::Disk, text)
     })

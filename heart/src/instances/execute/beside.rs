@@ -60,6 +60,6 @@ impl Specification {
                 ..instance_spec
             })
         };
-        tokio::task::spawn_blocking(read).await.ok()?
+        host::spawn_blocking(read).await.ok()?
     }
 }

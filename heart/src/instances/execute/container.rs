@@ -202,7 +202,7 @@ impl Shared {
             }
         }
         let (directory, instances) = (process.directory.clone(), self.directories.instances());
-        let created = tokio::task::spawn_blocking(move || {
+        let created = host::spawn_blocking(move || {
             let _guard = guard;
             let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
             new.iter()

@@ -31,7 +31,7 @@ impl Executor {
             let mut ticker = host::aligned_ticker(DISK_CHECK_INTERVAL);
             while shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
                 let packages = directories.packages();
-                let fill = tokio::task::spawn_blocking(move || disk_fill(&packages)).await;
+                let fill = host::spawn_blocking(move || disk_fill(&packages)).await;
                 let is_crowded = fill.is_ok_and(|fill| fill.excess() > 0);
                 sender.send_if_modified(|known| std::mem::replace(known, is_crowded) != is_crowded);
             }
@@ -55,7 +55,7 @@ impl Executor {
             let shared = executor.clone();
             let is_due = !instances.is_empty();
             let kept_logs = executor.directories.kept_logs();
-            let result = tokio::task::spawn_blocking(move || {
+            let result = host::spawn_blocking(move || {
                 if let Err(error) = kept_logs.prune(&deleted) {
                     tracing::warn!(%error, "could not remove the logs of a deleted application");
                 }

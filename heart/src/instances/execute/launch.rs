@@ -146,7 +146,7 @@ impl Executor {
             if let Some(port) = port {
                 let firewall = Arc::clone(&executor.firewall);
                 // This fails only while the process ends.
-                drop(tokio::task::spawn_blocking(move || firewall.close(instance, port)).await);
+                drop(host::spawn_blocking(move || firewall.close(instance, port)).await);
             }
             let outcome = executor.start(launch).await;
             if let Err(failure) = &outcome
@@ -156,7 +156,7 @@ impl Executor {
                 let directory = executor.directories.instance(instance);
                 let message = failure.message.clone();
                 let log_failure = move || ending::log_failed_start(&directory, &message);
-                drop(tokio::task::spawn_blocking(log_failure).await);
+                drop(host::spawn_blocking(log_failure).await);
                 executor.check_written(instance).await;
             }
             let started = outcome.as_ref().ok().cloned();

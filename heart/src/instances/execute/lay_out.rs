@@ -42,7 +42,7 @@ impl Executor {
         assigned: &AssignedInstance,
     ) -> Result<(), Failure> {
         let code = self.directories.instance(assigned.id).code();
-        tokio::task::spawn_blocking(move || std::fs::create_dir_all(code).map_err(disk))
+        host::spawn_blocking(move || std::fs::create_dir_all(code).map_err(disk))
             .await
             .map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
@@ -75,7 +75,7 @@ impl Executor {
             lease,
             owner,
         };
-        tokio::task::spawn_blocking(move || task.run())
+        host::spawn_blocking(move || task.run())
             .await
             .map_err(|error| failure_of(FailureCode::Disk, &error))?
     }

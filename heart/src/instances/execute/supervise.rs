@@ -69,7 +69,7 @@ impl Executor {
     /// The last output of an instance's present run.
     pub(crate) async fn final_output(&self, instance: InstanceId) -> String {
         let run_directory = self.directories.instance(instance).run();
-        tokio::task::spawn_blocking(move || final_output(&run_directory))
+        host::spawn_blocking(move || final_output(&run_directory))
             .await
             .unwrap_or_default()
     }
@@ -257,7 +257,7 @@ impl Supervision {
         if !matches!(ExitRecord::read(&run_directory), Ok(Some(_))) {
             runs::ensure_killed(&run_directory, self.instance, KILL_TRIES).await;
         }
-        let end = tokio::task::spawn_blocking(move || End::read(&run_directory));
+        let end = host::spawn_blocking(move || End::read(&run_directory));
         // This fails only when the runtime is shutting down.
         end.await.ok()
     }
@@ -287,7 +287,7 @@ impl Supervision {
                 .await;
         }
         // This must finish before anything restarts, because the log has one writer at a time.
-        drop(tokio::task::spawn_blocking(move || end.append_to_log(&message)).await);
+        drop(host::spawn_blocking(move || end.append_to_log(&message)).await);
         executor.check_written(self.instance).await;
         executor
             .send_event(Event::Ended {

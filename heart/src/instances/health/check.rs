@@ -102,9 +102,7 @@ impl HealthCheck {
             Ok(Ok(answer)) => {
                 let check = self.clone();
                 let summarize = move || check.summarize(&answer.prefix);
-                let excerpt = tokio::task::spawn_blocking(summarize)
-                    .await
-                    .unwrap_or_default();
+                let excerpt = host::spawn_blocking(summarize).await.unwrap_or_default();
                 let colon = if excerpt.is_empty() { "" } else { ": " };
                 format!("answered with status {}{colon}{excerpt}", answer.status)
             }

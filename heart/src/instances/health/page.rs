@@ -68,9 +68,7 @@ impl Server {
                         &answer.prefix,
                     )
                 };
-                let text = tokio::task::spawn_blocking(summarize)
-                    .await
-                    .unwrap_or_default();
+                let text = host::spawn_blocking(summarize).await.unwrap_or_default();
                 (
                     Some(answer.status),
                     format!("status {} ({text})", answer.status),

@@ -122,7 +122,7 @@ pub(crate) async fn enforce_limits(directories: Directories, shutdown: Cancellat
     {
         let directories = directories.clone();
         // This fails only while the process ends.
-        drop(tokio::task::spawn_blocking(move || prune(&directories, &[], 0)).await);
+        drop(host::spawn_blocking(move || prune(&directories, &[], 0)).await);
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn watch_programs(
     directories: Directories,
 ) -> watch::Receiver<Vec<MissingProgram>> {
     let (sender, receiver) = watch::channel(Vec::new());
-    tokio::spawn(async move {
+    host::spawn(async move {
         let mut known = KnownPrograms::new();
         let mut clock = host::ticker(INTERVAL);
         loop {
@@ -36,7 +36,7 @@ pub(crate) fn watch_programs(
             }
             let assignment: Option<Arc<Assignment>> = assignments.borrow().clone();
             let directories = directories.clone();
-            let checked = tokio::task::spawn_blocking(move || {
+            let checked = host::spawn_blocking(move || {
                 let all = assignment
                     .as_ref()
                     .map_or(&[][..], |assignment| &assignment.instances);

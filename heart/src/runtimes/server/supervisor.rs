@@ -71,7 +71,7 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
             gate::serve_when_ready(member).await
         }
     });
-    tokio::spawn(disk::watch(Arc::clone(member)));
+    host::spawn(disk::watch(Arc::clone(member)));
     loop {
         roles.mark_unchanged();
         // A new role comes first, so that the work of the old one does not continue for even one step.

@@ -38,7 +38,7 @@ pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
 pub(crate) fn respond(visitor: Visitor, show: PageBuilder) -> Response {
     let (sender, receiver) = tokio::sync::mpsc::channel(QUEUED_EVENTS);
     let visitor = visitor.watching();
-    tokio::spawn(async move {
+    host::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
         tokio::select! {
             () = follow(visitor, show, &sender) => {}

@@ -215,7 +215,7 @@ async fn upgrade(
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(ConnectError::Handshake)?;
-    let driver = tokio::spawn(connection.with_upgrades());
+    let driver = host::spawn(connection.with_upgrades());
     let request = request(credentials, target, address)?;
     let response = match sender.send_request(request).await {
         Ok(response) => response,

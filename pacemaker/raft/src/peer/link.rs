@@ -153,7 +153,7 @@ impl Link {
             is_rejected: false,
             warned_of_clocks: false,
         };
-        tokio::spawn(dialer.run());
+        host::spawn(dialer.run());
         Self {
             shared,
             alive: Arc::new(stop.drop_guard()),

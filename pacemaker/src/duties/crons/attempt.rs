@@ -277,7 +277,7 @@ impl Caller {
     /// Keeps an instance awake until the result is dropped.
     fn keep_awake(&self, target: CronTarget) -> AbortOnDropHandle<()> {
         let caller = self.clone();
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(host::spawn(async move {
             while let Some(delay) = caller.wake(target).await {
                 tokio::time::sleep_until(tokio::time::Instant::now() + delay).await;
             }

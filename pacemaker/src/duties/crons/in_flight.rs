@@ -109,7 +109,7 @@ impl InFlight {
         stop: Option<oneshot::Sender<Stop>>,
         work: impl Future<Output = ()> + Send + 'static,
     ) {
-        let task = self.tasks.spawn(work);
+        let task = self.tasks.spawn(host::boxed(work));
         let running = RunningAttempt {
             attempt,
             task,

@@ -141,7 +141,7 @@ impl ImageUpdates {
         for (id, names) in all {
             if names.iter().any(is_mentioned) && self.triggered.lock().insert(id) {
                 let updates = self.clone();
-                tokio::spawn(async move {
+                host::spawn(async move {
                     tokio::time::sleep_until(Instant::now() + HOOK_DELAY).await;
                     updates.wait_until_idle(id).await;
                     updates.triggered.lock().remove(&id);

@@ -93,6 +93,6 @@ where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,
 {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = host::spawn_blocking(work).await;
     result.map_err(|error| E::from(io::Error::other(error)))?
 }

@@ -69,7 +69,7 @@ pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
     };
     for listener in listeners {
         listener.set_nonblocking(true)?;
-        tokio::spawn(accept(TcpListener::from_std(listener)?, Arc::clone(member)));
+        host::spawn(accept(TcpListener::from_std(listener)?, Arc::clone(member)));
     }
     std::future::pending().await
 }
@@ -82,7 +82,7 @@ async fn accept(listener: TcpListener, member: Arc<Member>) {
             continue;
         };
         let member = Arc::clone(&member);
-        tokio::spawn(async move {
+        host::spawn(async move {
             // A failure closes the connection, and the client reports that.
             handle(client, &member).await.unwrap_or_default();
             drop(permit);

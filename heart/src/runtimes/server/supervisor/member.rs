@@ -200,7 +200,7 @@ impl Member {
             .connect(NoTls)
             .await?;
         // The client's queries report its errors.
-        tokio::spawn(connection);
+        host::spawn(connection);
         Ok(client)
     }
 }

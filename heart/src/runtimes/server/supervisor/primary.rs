@@ -147,7 +147,7 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
         }
         if is_paired && observed.is_synchronous && settled_at.is_none() {
             let task =
-                settling.get_or_insert_with(|| tokio::spawn(sync_barrier(Arc::clone(member))));
+                settling.get_or_insert_with(|| host::spawn(sync_barrier(Arc::clone(member))));
             settled_at = task.now_or_never().transpose()?.transpose()?;
         }
         let is_open = member.access.borrow().is_open();

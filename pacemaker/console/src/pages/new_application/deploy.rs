@@ -121,14 +121,14 @@ impl Submission {
         let before = self.newest_deployment(visitor).await?;
         // `pm` continues after the job has begun: it visits the application, and keeps its first databases.
         let mut work = if self.source == Source::Repository {
-            tokio::spawn(repository::deploy(
+            host::spawn(repository::deploy(
                 visitor.clone(),
                 repository::connection(self, visitor, existing.as_ref()).await?,
                 existing.is_none(),
             ))
         } else {
             let (runner, step) = (visitor.clone(), self.command(visitor, file).await?);
-            tokio::spawn(async move { runner.ask_pm::<Deployed>(step).await })
+            host::spawn(async move { runner.ask_pm::<Deployed>(step).await })
         };
         let mut changes = visitor.console.changes.clone();
         loop {
