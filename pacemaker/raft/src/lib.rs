@@ -10,6 +10,7 @@ mod backup;
 mod clock;
 mod disk_space;
 mod election;
+mod encoding;
 mod group;
 pub mod identity;
 mod inbound;

@@ -79,16 +79,15 @@ impl Image {
         let membership = &self.meta.last_membership;
         let mut bytes = vec![0; HEADER_BYTES];
         let mut compressor = zstd::Encoder::new(&mut bytes, COMPRESSION)?;
-        ImageToWrite {
+        let image = ImageToWrite {
             last: self.meta.last_log_id.map(Into::into),
             members_at: membership.log_id().map(Into::into),
             members: membership.membership().into(),
             now: self.replica.now,
             state: &self.replica.state,
             former: &self.former,
-        }
-        .serialize(&mut rmp_serde::Serializer::new(&mut compressor).with_struct_map())
-        .map_err(io::Error::other)?;
+        };
+        crate::encoding::write_named(&image, &mut compressor)?;
         compressor.finish()?;
         let check = Sha256::digest(&bytes[HEADER_BYTES..]);
         bytes[..MAGIC.len()].copy_from_slice(MAGIC);

@@ -300,9 +300,7 @@ const CHECK_BYTES: usize = 8;
 pub(crate) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; 1 + CHECK_BYTES];
     bytes[0] = RECORD_VERSION;
-    value
-        .serialize(&mut rmp_serde::Serializer::new(&mut bytes).with_struct_map())
-        .map_err(io::Error::other)?;
+    crate::encoding::write_named(value, &mut bytes)?;
     let check = Sha256::digest(&bytes[1 + CHECK_BYTES..]);
     bytes[1..=CHECK_BYTES].copy_from_slice(&check[..CHECK_BYTES]);
     Ok(bytes)

@@ -41,9 +41,7 @@ pub(super) fn put<T: Serialize>(number: u64, body: &T, buffer: &mut BytesMut) ->
     buffer.put_u32(0);
     buffer.put_u8(VERSION);
     buffer.put_u64(number);
-    let mut writer = buffer.writer();
-    body.serialize(&mut rmp_serde::Serializer::new(&mut writer).with_struct_map())
-        .map_err(io::Error::other)?;
+    crate::encoding::write_named(body, &mut buffer.writer())?;
     let length = buffer.len() - start - 4;
     if length > FRAME_MAX_BYTES {
         buffer.truncate(start);
