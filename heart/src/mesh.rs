@@ -133,7 +133,7 @@ impl TunnelKeeper {
                 Ok(()) = meshes.changed() => recheck = RECHECK,
                 () = rules.next() => {}
                 Some(()) = async { self.process.as_mut()?.ended().await } => {}
-                () = sleep_until(Instant::now() + delay) => {}
+                () = host::delay(delay) => {}
             }
         }
     }
@@ -247,7 +247,7 @@ async fn report(client: &Client, node: NodeId, mut statuses: watch::Receiver<Tun
             && !error.is_removal()
         {
             tracing::debug!(%error, "could not report the tunnel");
-            sleep_until(Instant::now() + retry.next_wait()).await;
+            host::delay(retry.next_wait()).await;
             statuses.mark_changed();
         }
     }

@@ -436,7 +436,7 @@ pub(crate) async fn serve(
 /// Resolves when the grace period of a stopping server is over.
 async fn grace_expired(shutdown: CancellationToken) {
     shutdown.cancelled().await;
-    tokio::time::sleep_until(tokio::time::Instant::now() + SHUTDOWN_TIMEOUT).await;
+    host::delay(SHUTDOWN_TIMEOUT).await;
     tracing::warn!("connections were still open when the API stopped");
 }
 

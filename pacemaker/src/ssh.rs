@@ -20,7 +20,6 @@ use russh::server::Config;
 use russh::{MethodKind, MethodSet};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::ClusterContext;
@@ -89,7 +88,7 @@ async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs)
             ),
             Err(error) => {
                 tracing::debug!(%error, "could not accept an SSH connection");
-                tokio::time::sleep_until(Instant::now() + ACCEPT_DELAY).await;
+                host::delay(ACCEPT_DELAY).await;
                 continue;
             }
         };

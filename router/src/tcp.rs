@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connections::listen;
@@ -87,7 +86,7 @@ async fn accept(worker: Rc<Worker>, listener: TcpListener, total_count: Rc<()>) 
             None
         };
         let Some((stream, remote)) = accepted else {
-            sleep_until(Instant::now() + ACCEPT_RETRY).await;
+            host::delay(ACCEPT_RETRY).await;
             continue;
         };
         let (worker, tls) = (Rc::clone(&worker), Arc::clone(&tls));

@@ -341,7 +341,7 @@ async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) ->
             return Err(CommandError::new(code::PROBLEMS, ACTION, reason)
                 .next("`pm cluster status` shows their state"));
         }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
     Ok(())
 }

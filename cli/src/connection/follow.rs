@@ -150,19 +150,11 @@ async fn follow_steps(connection: &Connection, job: JobId, action: &str) -> Comm
                         ))
                         .job(job));
                 }
-                delay().await;
+                host::delay(RETRY_INTERVAL).await;
             }
             Err(error) => return Err(CommandError::api(action, &connection.url, &error).job(job)),
         }
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the loop that polls an unreachable cluster: no event says when it is back"
-)]
-async fn delay() {
-    tokio::time::sleep(RETRY_INTERVAL).await;
 }
 
 /// The steps that have been printed.
@@ -294,7 +286,7 @@ impl JobOutput<'_> {
                 chunk.is_end || (!follow && chunk.bytes.is_empty())
             }
             Err(error) if follow && error.is_unreachable() => {
-                delay().await;
+                host::delay(RETRY_INTERVAL).await;
                 false
             }
             // Some jobs have no log, only steps.

@@ -30,7 +30,8 @@ pub use random::random_below;
 pub use removal::remove_if_present;
 pub use size::directory_size;
 pub use tasks::{
-    BoxedTask, aligned_ticker, blocking, boxed, next_aligned_tick, spawn, spawn_blocking, ticker,
+    BoxedTask, aligned_ticker, blocking, boxed, delay, next_aligned_tick, spawn, spawn_blocking,
+    ticker,
 };
 pub use tcp::{TCP_ESTABLISHED, TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
 pub use terminal::printable;

@@ -44,6 +44,11 @@ pub async fn blocking<T: Send + 'static>(
     spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
+/// Waits between the attempts of a loop that has no event to wait for.
+pub fn delay(duration: Duration) -> tokio::time::Sleep {
+    tokio::time::sleep_until(Instant::now() + duration)
+}
+
 /// An interval that does not catch up after a stall. Its first tick is immediate.
 #[must_use]
 pub fn ticker(period: Duration) -> Interval {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use host::Backoff;
 use reqwest::{RequestBuilder, Response, StatusCode};
-use tokio::time::{Instant, sleep_until};
 
 /// The delays add up to 3.5 seconds, so an API request that waits for them can still report the last failure.
 const RETRIES_MAX: u32 = 3;
@@ -20,7 +19,7 @@ pub(crate) async fn retry<F: Future>(
             outcome if is_transient(&outcome) => {}
             outcome => return outcome,
         }
-        sleep_until(Instant::now() + BACKOFF.wait_after(failures)).await;
+        host::delay(BACKOFF.wait_after(failures)).await;
     }
     attempt().await
 }

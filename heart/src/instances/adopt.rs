@@ -23,7 +23,7 @@ use super::local::{
 use crate::failure::failure;
 use crate::machine::clock::Moment;
 use crate::machine::directories::{Directories, WorkDirectory};
-use crate::machine::processes::ProcessIdentity;
+use crate::machine::processes::{ProcessIdentity, sleep};
 use crate::machine::removal::discard;
 use crate::process::ending::End;
 use crate::process::runs;
@@ -31,9 +31,6 @@ use crate::process::shim::{self, ExitRecord, ProcessRecord, StoredSpecification}
 
 /// How long to wait for the record of a shim that a killed heart had just started. It normally takes a millisecond.
 const SHIM_START_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The pause between two checks for that record.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Could not read an earlier heart's directory.
 #[derive(Debug, thiserror::Error)]
@@ -372,14 +369,6 @@ fn kill(run_directory: &Path, id: InstanceId) -> Result<(), Error> {
         path: run_directory.to_owned(),
         source,
     })
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a shim that is not a child of this process can only be polled; nothing else runs yet"
-)]
-fn sleep() {
-    std::thread::sleep(POLL_INTERVAL);
 }
 
 #[cfg(test)]

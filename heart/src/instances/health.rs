@@ -141,7 +141,7 @@ impl StartCheck {
     pub(crate) async fn wait(&self, shim: &ProcessIdentity) -> Result<(), Failure> {
         match self {
             Self::Lives(span) => {
-                sleep(span.duration()).await;
+                host::delay(span.duration()).await;
                 Ok(())
             }
             // A command needs no address.
@@ -149,7 +149,7 @@ impl StartCheck {
                 wait_for_health(check, ([0; 4], 0).into(), Limit::of(*timeout)).await
             }
             Self::Completes(timeout) => {
-                sleep(timeout.duration()).await;
+                host::delay(timeout.duration()).await;
                 let text = format!(
                     "the process did not complete within {timeout}: increase `start_timeout`"
                 );
@@ -182,7 +182,7 @@ impl StartCheck {
                 while starting_file.as_ref().is_some_and(|file| file.exists())
                     && Instant::now() < limit.deadline
                 {
-                    sleep(FIRST_PROBE_DELAY).await;
+                    host::delay(FIRST_PROBE_DELAY).await;
                 }
                 let Some(check) = health else {
                     return Ok(());
@@ -211,7 +211,7 @@ impl StartCheck {
             return std::future::pending().await;
         };
         let spec = &check.spec;
-        sleep(spec.interval.duration()).await;
+        host::delay(spec.interval.duration()).await;
         let port = at.port();
         if local_ip.is_none()
             && let Ok(Listener::Instance { local_ip: found }) = listener(port, at.ip(), shim)
@@ -275,7 +275,7 @@ pub(crate) async fn detect_stale_bind(
     while address.changed().await.is_ok() {
         let at = SocketAddr::new(*address.borrow_and_update(), port);
         // The process may notice the change itself.
-        sleep(WRONG_ADDRESS_GRACE).await;
+        host::delay(WRONG_ADDRESS_GRACE).await;
         if let Ok(Listener::Elsewhere { addresses }) = listener(port, at.ip(), shim) {
             return wrong_address(at, &addresses, None);
         }
@@ -354,7 +354,7 @@ async fn wait_for_listener(
             }
         }
         let is_new = started.elapsed() < FAST_POLL_PERIOD;
-        sleep(if is_new {
+        host::delay(if is_new {
             FAST_POLL_INTERVAL
         } else {
             SLOW_POLL_INTERVAL
@@ -389,7 +389,7 @@ async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> R
             return Err(failure(FailureCode::Unhealthy, text));
         }
         previous = Some(problem);
-        sleep(wait).await;
+        host::delay(wait).await;
     }
 }
 
@@ -418,14 +418,6 @@ fn port_taken(port: u16) -> Failure {
         FailureCode::PortTaken,
         format!("another process listens on port {port}"),
     )
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the kernel does not report when a socket starts listening, so this polls"
-)]
-async fn sleep(duration: Duration) {
-    tokio::time::sleep(duration).await;
 }
 
 #[cfg(test)]

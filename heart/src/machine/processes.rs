@@ -193,13 +193,13 @@ fn children_by_search(pid: u32) -> Vec<u32> {
         .collect()
 }
 
-/// The pause between checks whether killed processes have ended.
+/// The pause between checks of other processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Waits a moment for killed processes to end.
+/// Waits a moment for other processes to start or end.
 #[expect(
     clippy::disallowed_methods,
-    reason = "the end of a process that is not a child of this one can only be polled"
+    reason = "a process that is not a child of this one can only be polled"
 )]
 pub(crate) fn sleep() {
     std::thread::sleep(POLL_INTERVAL);

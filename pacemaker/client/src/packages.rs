@@ -115,7 +115,7 @@ impl Client {
                     if since.elapsed() > UPLOAD_TIMEOUT {
                         return Err(error);
                     }
-                    tokio::time::sleep_until(Instant::now() + UPLOAD_DELAY).await;
+                    host::delay(UPLOAD_DELAY).await;
                 }
                 Some(error) => return Err(error),
             }

@@ -10,7 +10,7 @@ use common::secret::Secret;
 use host::{Backoff, error_chain};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use tokio::io::AsyncReadExt as _;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::Connections;
 
@@ -77,7 +77,7 @@ impl Waker {
             if !is_asleep || Instant::now() > deadline {
                 return false;
             }
-            sleep_until(Instant::now() + retry.next_wait()).await;
+            host::delay(retry.next_wait()).await;
         }
     }
 
@@ -114,7 +114,7 @@ impl Waker {
         // A start may take long, but a frozen agent must not delay the requests of a running instance.
         let freeze = async {
             loop {
-                sleep_until(Instant::now() + PING_TIMEOUT).await;
+                host::delay(PING_TIMEOUT).await;
                 client
                     .get(format!("{api}/healthz"))
                     .timeout(PING_TIMEOUT)

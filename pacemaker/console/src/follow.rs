@@ -174,7 +174,7 @@ async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sen
             }
         };
         let Ok(chunk) = read else {
-            sleep_until(Instant::now() + POLL_INTERVAL).await;
+            host::delay(POLL_INTERVAL).await;
             continue;
         };
         let mut rendered = lines.push(&chunk.bytes);
@@ -313,7 +313,7 @@ async fn keep_reading(
             }
             // The instance is not on its node yet, or the node is unreachable.
             Err(_) => {
-                sleep_until(Instant::now() + backoff.next_wait()).await;
+                host::delay(backoff.next_wait()).await;
             }
         }
     }

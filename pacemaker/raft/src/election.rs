@@ -221,7 +221,7 @@ impl Proposer {
         if !self.begin_hand_over(successor).await {
             return;
         }
-        tokio::time::sleep_until(Instant::now() + STEP_DOWN_DELAY).await;
+        host::delay(STEP_DOWN_DELAY).await;
         let ballot = Ballot {
             vote: StoredVote {
                 term: before.term + 1,

@@ -225,7 +225,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let deadline = tokio::time::Instant::now() + option.soft_ttl();
             if let Err(error) = this.appends.wait_connected(deadline).await {
                 if !this.is_heartbeat {
-                    tokio::time::sleep_until(tokio::time::Instant::now() + STREAM_DELAY).await;
+                    host::delay(STREAM_DELAY).await;
                 }
                 return Err(failed(error));
             }

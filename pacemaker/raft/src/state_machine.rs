@@ -313,16 +313,8 @@ async fn write_when_space_allows(
             }
             written => return written,
         }
-        sleep(DISK_FULL_RETRY).await;
+        host::delay(DISK_FULL_RETRY).await;
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a disk that has room again gives no event to wait for"
-)]
-async fn sleep(time: Duration) {
-    tokio::time::sleep(time).await;
 }
 
 async fn blocking<T: Send + 'static>(

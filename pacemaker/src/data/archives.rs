@@ -83,7 +83,7 @@ impl Duty for Archiver {
             let AttemptOutcome::RetryAfter(delay) = self.reconcile(task).await else {
                 return AttemptOutcome::Done;
             };
-            tokio::time::sleep_until(Instant::now() + delay).await;
+            host::delay(delay).await;
             AttemptOutcome::RetryAfter(Duration::ZERO)
         };
         tokio::select! {

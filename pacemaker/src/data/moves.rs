@@ -107,7 +107,7 @@ impl BackupRunner {
             {
                 return self.run_on_target(ends_of(due, moves), "take-over").await;
             }
-            tokio::time::sleep_until(Instant::now() + DELAY).await;
+            host::delay(DELAY).await;
         }
     }
 
@@ -190,7 +190,7 @@ impl BackupRunner {
                 let reason = format!("its server runs there, but does not answer: {error}");
                 return Err(io::Error::other(reason));
             }
-            tokio::time::sleep_until(Instant::now() + DELAY).await;
+            host::delay(DELAY).await;
         }
         Ok(())
     }

@@ -32,7 +32,6 @@ use pacemaker_core::command::{Command, RecordAccount, Rejection, RemoveCertifica
 use pacemaker_raft::Proposer;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 use crate::context::ClusterContext;
 
@@ -191,7 +190,7 @@ impl CertificateIssuer {
                     tracing::debug!(%error, "could not record a change of a certificate: trying again");
                 }
             }
-            tokio::time::sleep_until(Instant::now() + backoff.next_wait()).await;
+            host::delay(backoff.next_wait()).await;
         }
     }
 }

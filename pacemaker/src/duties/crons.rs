@@ -160,7 +160,7 @@ impl CronLoop {
                     }
                 }
             }
-            tokio::time::sleep_until(Instant::now() + RETRY_DELAY).await;
+            host::delay(RETRY_DELAY).await;
         }
     }
 
@@ -186,7 +186,7 @@ impl CronLoop {
             self.in_flight.reconcile(&self.parts.replica, self.me, now);
             self.lead().await;
             deadline = self.tick().await;
-            tokio::time::sleep_until(Instant::now() + DELAY).await;
+            host::delay(DELAY).await;
         }
     }
 

@@ -16,7 +16,6 @@ use pacemaker_core::command::Command;
 use pacemaker_core::records::users::{Author, PLATFORM};
 use pacemaker_raft::{Proposer, Replica};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::random::random_key;
@@ -119,11 +118,11 @@ async fn lead(work: &TermWork, proposer: &Proposer, term: u64) {
     // What earlier leaders have done must not be done again.
     while let Err(error) = proposer.barrier_as_leader().await {
         tracing::debug!(%error, "could not catch up with earlier leaders yet: trying again");
-        tokio::time::sleep_until(Instant::now() + CATCH_UP_DELAY).await;
+        host::delay(CATCH_UP_DELAY).await;
     }
     // The panic hook has logged the bug. Afterwards, the duty begins again.
     if contain(work(term)).await.is_err() {
-        tokio::time::sleep_until(Instant::now() + PANIC_DELAY).await;
+        host::delay(PANIC_DELAY).await;
     }
 }
 
@@ -147,7 +146,7 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
             _ = changes.changed() => {}
             _ = clock.tick() => {}
         }
-        tokio::time::sleep_until(Instant::now() + D::POLL_DELAY).await;
+        host::delay(D::POLL_DELAY).await;
     }
 }
 
@@ -161,7 +160,7 @@ async fn complete<D: Duty>(duty: D, mut task: D::Task) {
                 PANIC_DELAY
             }
         };
-        tokio::time::sleep_until(Instant::now() + delay).await;
+        host::delay(delay).await;
     }
 }
 

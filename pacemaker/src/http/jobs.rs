@@ -214,7 +214,7 @@ async fn append_log(
             ));
         }
         tokio::select! {
-            () = tokio::time::sleep_until(Instant::now() + RETRY_DELAY) => {}
+            () = host::delay(RETRY_DELAY) => {}
             () = api.shutdown.cancelled() => {}
         }
     }

@@ -15,7 +15,6 @@ use pacemaker_core::command::{Command, MakeServer, RemoveServer};
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::ServerState;
 use pacemaker_raft::Replica;
-use tokio::time::Instant;
 
 use super::mongodb;
 use super::providing::TermProposer;
@@ -73,7 +72,7 @@ impl ManagedService<'_> {
                 format!("{} is being started for it", kind.title)
             }
             Err(ServerState::Failed(reason)) => {
-                tokio::time::sleep_until(Instant::now() + DELAY).await;
+                host::delay(DELAY).await;
                 self.create(proposer).await?;
                 reason
             }

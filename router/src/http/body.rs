@@ -73,7 +73,7 @@ impl BodyTimeout {
     fn new(limit: Duration) -> Self {
         Self {
             limit,
-            timer: Box::pin(tokio::time::sleep_until(Instant::now() + limit)),
+            timer: Box::pin(host::delay(limit)),
             is_waiting: false,
         }
     }

@@ -23,7 +23,7 @@ use node::tls::{Peer, PeerIdentity, Tls, TlsListener};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -141,7 +141,7 @@ impl Source {
                     }
                     Err(error) => {
                         tracing::warn!(%error, "could not accept a connection: retrying");
-                        sleep_until(Instant::now() + ACCEPT_INTERVAL).await;
+                        host::delay(ACCEPT_INTERVAL).await;
                     }
                 }
             },

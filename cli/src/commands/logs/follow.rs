@@ -211,18 +211,10 @@ async fn read(
                     return;
                 }
             }
-            Err(error) if error.is_unreachable() => delay().await,
+            Err(error) if error.is_unreachable() => host::delay(POLL_INTERVAL).await,
             // The instance is still being prepared, or its node is unreachable. The log will follow.
-            Err(_) if listed.borrow().contains(&instance) => delay().await,
+            Err(_) if listed.borrow().contains(&instance) => host::delay(POLL_INTERVAL).await,
             Err(_) => return,
         }
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the loop that polls an unreachable cluster: no event says when it is back"
-)]
-async fn delay() {
-    tokio::time::sleep(POLL_INTERVAL).await;
 }

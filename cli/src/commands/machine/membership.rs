@@ -158,6 +158,6 @@ pub(super) async fn create_token(
             Err(error) if error.is_unreachable() && Instant::now() < deadline => {}
             Err(error) => return Err(connection.failed("create your token")(error)),
         }
-        tokio::time::sleep_until(Instant::now() + ATTEMPT_INTERVAL).await;
+        host::delay(ATTEMPT_INTERVAL).await;
     }
 }

@@ -256,7 +256,7 @@ async fn wait_for_agent(data: &Path) -> CommandResult {
         if running.is_ok_and(|(_, addresses)| Some(addresses.pid) == main_process()) {
             return Ok(());
         }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
     let journal =
         run(Command::new("journalctl").args(["--unit=paasmaker", "--lines=12", "--output=cat"]));

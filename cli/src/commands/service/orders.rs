@@ -9,7 +9,6 @@ use common::id::{ApplicationId, JobId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::size::ByteSize;
 use host::printable;
-use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -156,7 +155,7 @@ pub(super) async fn wait_until(
                 .progress
                 .spin(&format!("{action}{} …", job.unwrap_or_default()));
         }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
 }
 

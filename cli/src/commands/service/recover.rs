@@ -10,7 +10,6 @@ use common::size::ByteSize;
 use common::time::Timestamp;
 use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
-use tokio::time::Instant;
 
 use super::orders::show_job;
 use crate::connection::Connection;
@@ -80,7 +79,7 @@ pub(super) async fn run(
             ));
             return Ok(number);
         }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
 }
 

@@ -228,7 +228,7 @@ async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, Stri
                     "does not work yet: `pm domain cert list` says why".to_owned(),
                 );
             }
-            (false, ..) => tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await,
+            (false, ..) => host::delay(POLL_INTERVAL).await,
         }
     };
     connection.progress.clear();

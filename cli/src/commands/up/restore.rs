@@ -229,7 +229,7 @@ impl Restore {
             if lost.len() == old.len() || Instant::now() >= deadline {
                 return Ok(lost);
             }
-            tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+            host::delay(POLL_INTERVAL).await;
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn with_attempts<T>(
             }
             ended => return ended,
         }
-        tokio::time::sleep_until(tokio::time::Instant::now() + REPETITION_DELAY).await;
+        host::delay(REPETITION_DELAY).await;
         outcome = again().await;
     }
 }

@@ -219,7 +219,7 @@ async fn wait_until_healthy(
             Some(_) => stable_since = Instant::now() + POLL_INTERVAL,
             None => {}
         }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -136,6 +136,6 @@ async fn delay_after(error: &io::Error) {
     );
     if !is_connection_error {
         tracing::warn!(%error, "could not accept a connection");
-        tokio::time::sleep_until(tokio::time::Instant::now() + FAILURE_DELAY).await;
+        host::delay(FAILURE_DELAY).await;
     }
 }

@@ -14,7 +14,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::probe::Probe;
-use super::sleep;
 use crate::failure::failure;
 use crate::machine::listening::ports_of;
 use crate::machine::processes::ProcessIdentity;
@@ -40,7 +39,7 @@ pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
 pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
     let (mut last, mut looks) = (None, 0);
     loop {
-        sleep(INTERVAL).await;
+        host::delay(INTERVAL).await;
         let ports = ports_of(shim);
         let mut serving = Vec::new();
         for port in ports.iter().filter(|_| !ports.contains(&assigned)) {

@@ -132,7 +132,7 @@ impl Packages {
                     if attempts >= ATTEMPTS {
                         return Err(failure);
                     }
-                    sleep(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
+                    host::delay(DOWNLOAD_BACKOFF.wait_after(attempts)).await;
                 }
             }
         }
@@ -244,14 +244,6 @@ fn hash_existing(path: &Path, size: u64) -> std::io::Result<(Hasher, u64)> {
         hasher.update(&buffer[..count]);
         length += count as u64;
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the pause between two attempts of a bounded loop; callers can cancel meanwhile"
-)]
-async fn sleep(duration: Duration) {
-    tokio::time::sleep(duration).await;
 }
 
 fn damaged(package: &PackageReference, reason: &str) -> Failure {

@@ -10,7 +10,6 @@ use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until};
 
 /// A listener accepts this many connections at once, or a quarter of the process's files if that is more, as for a
 /// tunnel. A forwarder's memory does not count towards its instance's limit.
@@ -38,7 +37,7 @@ pub(crate) async fn serve<S, A, Accepted, Handled>(
     ));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = accept().await else {
-            sleep_until(Instant::now() + ACCEPT_DELAY).await;
+            host::delay(ACCEPT_DELAY).await;
             continue;
         };
         let handled = handle(client);

@@ -97,7 +97,7 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
                     problem = refusal.0.code,
                     "could not refresh an open page of the console: retrying"
                 );
-                sleep_until(Instant::now() + REFRESH_INTERVAL).await;
+                host::delay(REFRESH_INTERVAL).await;
                 continue;
             }
         };
@@ -117,7 +117,7 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
         let next = Instant::now() + UPDATE_INTERVAL;
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            () = sleep_until(Instant::now() + REFRESH_INTERVAL) => {}
+            () = host::delay(REFRESH_INTERVAL) => {}
         }
         sleep_until(next.max(Instant::now() + DEBOUNCE)).await;
     }

@@ -279,7 +279,7 @@ impl Caller {
         let caller = self.clone();
         AbortOnDropHandle::new(host::spawn(async move {
             while let Some(delay) = caller.wake(target).await {
-                tokio::time::sleep_until(tokio::time::Instant::now() + delay).await;
+                host::delay(delay).await;
             }
         }))
     }

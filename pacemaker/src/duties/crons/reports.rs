@@ -10,7 +10,6 @@ use pacemaker_core::command::{Command, Outcome, ReportCronRuns};
 use pacemaker_core::records::crons::CronReport;
 use pacemaker_raft::Proposer;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 
 /// The most reports in one log entry.
 const REPORTS_MAX: usize = 512;
@@ -75,7 +74,7 @@ async fn submit_batch(proposer: &Proposer, reports: Vec<CronReport>) {
             }
             Err(error) => {
                 tracing::debug!(%error, count, "could not report the results of cron runs: trying again");
-                tokio::time::sleep_until(Instant::now() + RETRY_DELAY).await;
+                host::delay(RETRY_DELAY).await;
             }
         }
     }

@@ -148,7 +148,7 @@ impl Duty for ReleaseWatches {
         }
         let was_better = self.0.is_baseline_better(id).await;
         // The second look sees whether the errors go on while the old release works. The pause also spares the old release.
-        tokio::time::sleep_until(tokio::time::Instant::now() + Duration::from_secs(STEP + 2)).await;
+        host::delay(Duration::from_secs(STEP + 2)).await;
         if was_better
             && let Some(reason) = self.compare(id, watch).await
             && self.0.is_baseline_better(id).await

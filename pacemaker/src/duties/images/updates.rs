@@ -142,7 +142,7 @@ impl ImageUpdates {
             if names.iter().any(is_mentioned) && self.triggered.lock().insert(id) {
                 let updates = self.clone();
                 host::spawn(async move {
-                    tokio::time::sleep_until(Instant::now() + HOOK_DELAY).await;
+                    host::delay(HOOK_DELAY).await;
                     updates.wait_until_idle(id).await;
                     updates.triggered.lock().remove(&id);
                     updates.check(id).await;

@@ -93,7 +93,7 @@ impl OutageMonitor {
                 (Instant::now(), BTreeSet::new(), CHECK_INTERVAL);
             let mut started = wall_clock();
             loop {
-                tokio::time::sleep_until(Instant::now() + delay).await;
+                host::delay(delay).await;
                 // A pacemaker that is joining or was removed needs no leader.
                 if self.proposer.has_leader()
                     || !self

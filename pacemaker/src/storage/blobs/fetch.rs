@@ -167,7 +167,7 @@ impl Fetches {
                 retry_at = Instant::now() + backoff.next_wait();
             }
             if is_idle || !all_fetched {
-                tokio::time::sleep_until(Instant::now() + COMPARE_INTERVAL).await;
+                host::delay(COMPARE_INTERVAL).await;
             }
         }
     }

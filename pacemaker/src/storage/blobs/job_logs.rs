@@ -140,7 +140,7 @@ impl JobLogs {
                 replica.read(|state| state.job(JobId(number)).is_none_or(is_final))
             };
             self.inner.files.wake(has_ended);
-            tokio::time::sleep_until(Instant::now() + ENDS_INTERVAL).await;
+            host::delay(ENDS_INTERVAL).await;
         }
     }
 

@@ -162,7 +162,7 @@ impl Pushes {
                 return Err(error);
             }
             let delay = PUSH_BACKOFF.wait_after(attempts);
-            tokio::time::sleep_until(Instant::now() + delay).await;
+            host::delay(delay).await;
         }
     }
 

@@ -16,7 +16,7 @@ use node::dialer::{Stream, local};
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpStream, UnixStream};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::pace::Activity;
 use super::{NetnsThread, listen, socket};
@@ -122,7 +122,7 @@ impl ProgramPorts {
             } else {
                 SLOW_POLL_INTERVAL
             };
-            sleep_until(Instant::now() + delay).await;
+            host::delay(delay).await;
         }
     }
 

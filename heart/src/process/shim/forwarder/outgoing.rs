@@ -17,7 +17,7 @@ use node::CachedFile;
 use node::dialer::{Destination, Dialer, Stream};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 
 use super::NetnsThread;
 use super::boundary::BoundaryKeeper;
@@ -208,7 +208,7 @@ impl Peers {
                     return Ok((stream, target));
                 }
             }
-            sleep_until(Instant::now() + SHORT_DELAY).await;
+            host::delay(SHORT_DELAY).await;
             self.refresh();
         }
     }
@@ -229,7 +229,7 @@ impl Peers {
     /// Keeps the target of an open connection awake. Returns only if it never sleeps.
     async fn keep_awake(&self, peer: &Peer, target: Option<Destination>) -> Option<()> {
         loop {
-            sleep_until(Instant::now() + renewal(peer.sleep?).duration()).await;
+            host::delay(renewal(peer.sleep?).duration()).await;
             self.wake(peer, target?).await;
         }
     }

@@ -14,7 +14,7 @@ use common::assignment::AssignedInstance;
 use common::replication::{DIRECT_VARIABLE, ServerDuty};
 use host::remove_if_present;
 
-use super::member::{Member, log, query_failed, sleep};
+use super::member::{Member, log, query_failed};
 use super::primary::take_over;
 use super::process::{Mode, Postgres};
 use crate::machine::directories::WorkDirectory;
@@ -122,6 +122,6 @@ async fn while_running(postgres: &mut Postgres, work: impl Future<Output = ()>) 
 
 async fn until(condition: impl Fn() -> bool, interval: Duration) {
     while !condition() {
-        sleep(interval).await;
+        host::delay(interval).await;
     }
 }

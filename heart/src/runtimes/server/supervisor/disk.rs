@@ -11,7 +11,7 @@ use host::blocking;
 use host::free_bytes;
 use tokio::time::timeout;
 
-use super::member::{Member, sleep};
+use super::member::Member;
 
 /// The free space below which a disk counts as full: three segments of the log.
 pub(super) const FREE_MIN_BYTES: u64 = 48 << 20;
@@ -45,7 +45,7 @@ pub(super) async fn watch(member: Arc<Member>) {
             }
         };
         report(outcome.err().map(|error| error.to_string()));
-        sleep(CHECK_DELAY).await;
+        host::delay(CHECK_DELAY).await;
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::control;
-use super::member::{Member, sleep};
+use super::member::Member;
 
 /// The longest wait of a client for a lease: longer than a failover.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +78,7 @@ async fn accept(listener: TcpListener, member: Arc<Member>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = listener.accept().await else {
-            sleep(ACCEPT_DELAY).await;
+            host::delay(ACCEPT_DELAY).await;
             continue;
         };
         let member = Arc::clone(&member);

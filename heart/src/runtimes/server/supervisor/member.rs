@@ -5,7 +5,6 @@ use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use common::manifest::service::ADMINISTRATOR;
 use common::replication::{ServerDuty, ServerRole, ServerStage, ServerStatus};
@@ -237,9 +236,4 @@ pub(super) fn log(line: &str) {
 )]
 pub(super) fn query_failed(error: tokio_postgres::Error) -> io::Error {
     io::Error::other(error_chain(&error))
-}
-
-/// Waits between two rounds of a loop.
-pub(super) async fn sleep(time: Duration) {
-    tokio::time::sleep_until(tokio::time::Instant::now() + time).await;
 }

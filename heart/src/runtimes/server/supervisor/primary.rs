@@ -15,7 +15,7 @@ use tokio_postgres::error::SqlState;
 
 use super::collation::rebuild_outdated_indexes;
 use super::gate::NO_LEASE;
-use super::member::{FOREVER, Member, log, query_failed, sleep, standby_signal};
+use super::member::{FOREVER, Member, log, query_failed, standby_signal};
 use super::process::{Mode, Postgres, reconfigure, standby_name};
 use crate::machine::clock::BootTime;
 
@@ -50,7 +50,7 @@ pub(super) async fn serve(
         loop {
             if let Err(error) = watch(member, process, duty).await {
                 member.fail(format!("could not check PostgreSQL: {error}"));
-                sleep(PROBE_DELAY).await;
+                host::delay(PROBE_DELAY).await;
             }
         }
     };
@@ -73,7 +73,7 @@ pub(super) async fn take_over(member: &Member) {
     let is_standby = || standby_signal(&member.live_dir()).exists();
     if is_standby() {
         while BootTime::now() < member.condition.borrow().granted_until {
-            sleep(SHORT_DELAY).await;
+            host::delay(SHORT_DELAY).await;
         }
         log("taking over as the primary");
     }
@@ -91,7 +91,7 @@ pub(super) async fn take_over(member: &Member) {
                 Err(error) => member.fail(format!("could not take over: {}", query_failed(error))),
             }
         }
-        sleep(SHORT_DELAY).await;
+        host::delay(SHORT_DELAY).await;
     }
 }
 
@@ -106,7 +106,7 @@ async fn promote(member: &Member) -> Result<Client, tokio_postgres::Error> {
         .await?
         .get(0)
     {
-        sleep(SHORT_DELAY).await;
+        host::delay(SHORT_DELAY).await;
     }
     Ok(client)
 }
@@ -167,7 +167,7 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
             _ if !is_paired && is_granted && has_caught_up => ServerStage::Joinable,
             _ => ServerStage::Serving,
         });
-        sleep(if is_open || is_stopped {
+        host::delay(if is_open || is_stopped {
             PROBE_DELAY
         } else {
             SHORT_DELAY

@@ -9,7 +9,7 @@ use common::wal_archive::SLOT;
 use node::supervisor::call;
 use tokio::time::Instant;
 
-use super::member::{Member, log, sleep, standby_signal};
+use super::member::{Member, log, standby_signal};
 use super::primary::with_timeout;
 use super::process::{Mode, Postgres};
 use super::{copy, former};
@@ -64,7 +64,7 @@ pub(super) async fn follow(
         };
         if let Err(error) = attempt.await {
             member.fail(format!("could not follow the primary: {error}"));
-            sleep(RETRY_DELAY).await;
+            host::delay(RETRY_DELAY).await;
         }
     }
 }
@@ -83,7 +83,7 @@ pub(super) async fn retire(
     };
     while let Err(error) = delete().await {
         member.fail(format!("could not delete its copy of the data: {error}"));
-        sleep(RETRY_DELAY).await;
+        host::delay(RETRY_DELAY).await;
     }
     log("deleted this copy of the data, because it is no longer needed");
     member.set_stage(ServerStage::Deleted);
@@ -114,7 +114,7 @@ async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
         if let Some(lineage) = describe(member, primary).await {
             return lineage;
         }
-        sleep(POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
 }
 
@@ -122,7 +122,7 @@ async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
 async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool) {
     let (mut position, mut written, mut since) = (None, None, Instant::now());
     loop {
-        sleep(POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
         // PostgreSQL refuses connections until it has applied its own log.
         let Ok(client) = with_timeout(member.connect()).await else {
             member.set_stage(ServerStage::Copying);
@@ -157,7 +157,7 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             } else if since.elapsed() > STUCK_AFTER {
                 return;
             }
-            sleep(POLL_INTERVAL).await;
+            host::delay(POLL_INTERVAL).await;
         }
     }
 }
@@ -178,6 +178,6 @@ async fn keep_recent_log(member: &Member) -> Infallible {
         });
         // It fails while PostgreSQL is starting, which `until_stuck` reports.
         let applied = round.await.map(|row| earlier = row.get(0));
-        sleep(applied.map_or(RETRY_DELAY, |()| WAL_RETENTION)).await;
+        host::delay(applied.map_or(RETRY_DELAY, |()| WAL_RETENTION)).await;
     }
 }

@@ -44,11 +44,11 @@ pub(super) async fn wait_for(zone: &Zone, record: &Record) {
         let all_answered = !answers.is_empty() && answers.len() == servers.len();
         if (all_answered || started.elapsed() >= BLIND_WAIT) && answers.iter().all(|has| *has) {
             if all_answered && !matches!(zone.provider, DnsProvider::Rfc2136 { .. }) {
-                tokio::time::sleep_until(Instant::now() + ANYCAST_WAIT).await;
+                host::delay(ANYCAST_WAIT).await;
             }
             return;
         }
-        tokio::time::sleep_until(Instant::now() + POLL_INTERVAL).await;
+        host::delay(POLL_INTERVAL).await;
     }
     let provider = zone.provider.name();
     tracing::warn!(

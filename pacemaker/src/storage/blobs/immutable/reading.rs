@@ -91,7 +91,7 @@ impl Store {
                 return false;
             }
             if !delay.is_zero() {
-                tokio::time::sleep_until(Instant::now() + delay).await;
+                host::delay(delay).await;
             }
         }
         true
