@@ -37,11 +37,13 @@ use crate::instances::sandbox_planner::{NodeProbe, SandboxPlanner};
 use crate::instances::snapshot::{Snapshot, Usages};
 use crate::instances::sync::MainLoop;
 use crate::instances::usage::UsageMonitor;
+use crate::instances::{keep, memory, network, nudges};
 use crate::machine::clock::Clock;
 use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::ports::Ports;
 use crate::machine::processes::ProcessIdentity;
 use crate::metrics::{Metrics, UsageCollector, count};
+use crate::output::instance_logs;
 use crate::output::log_drains::LogDrains;
 use crate::packages::fetch::Packages;
 use crate::packages::trees::Trees;
@@ -304,7 +306,6 @@ struct Tasks {
 impl Tasks {
     /// Runs all tasks. When one ends, all end.
     async fn run(self) -> Result<(), Error> {
-        let mut tasks = JoinSet::new();
         let keeper = FirewallKeeper {
             firewall: Arc::clone(&self.executor.firewall),
             assignments: self.main_loop.assignments.clone(),
@@ -312,44 +313,32 @@ impl Tasks {
         };
         // After a failure, `follow` tries again at once, and logs it.
         keeper.update().await.ok();
-        tasks.spawn(boxed(keeper.follow(self.stopping.clone())));
-        let log_drains = LogDrains::new(
-            self.executor.directories.clone(),
-            self.main_loop.assignments.clone(),
-            self.reporter.log_drains.clone(),
-        );
-        tasks.spawn(boxed(log_drains.run(self.stopping.clone())));
-        tasks.spawn(boxed(self.follower.run()));
-        tasks.spawn(boxed(self.reporter.run()));
-        tasks.spawn(boxed(self.monitor.run()));
-        tasks.spawn(boxed(crate::instances::memory::guard(
-            self.executor.clone(),
-        )));
-        tasks.spawn(boxed(crate::instances::keep::retained::enforce_limits(
-            self.executor.directories.clone(),
-            self.stopping.clone(),
-        )));
-        tasks.spawn(boxed(crate::output::instance_logs::enforce_limits(
-            self.executor.directories.clone(),
-            self.main_loop.assignments.clone(),
-            self.stopping.clone(),
-        )));
-        tasks.spawn(boxed(crate::instances::network::follow(
-            self.executor.directories.clone(),
-            self.main_loop.assignments.clone(),
-            self.stopping.clone(),
-        )));
-        tasks.spawn(boxed(crate::instances::nudges::watch_servers(
-            self.executor.directories.clone(),
-            self.main_loop.assignments.clone(),
-            self.stopping.clone(),
-        )));
-        tasks.spawn(boxed(crate::instances::network::follow_boundary(
-            self.executor.directories.clone(),
-            self.main_loop.assignments.clone(),
-            self.stopping.clone(),
-        )));
-        tasks.spawn(boxed(self.main_loop.run()));
+        let directories = || self.executor.directories.clone();
+        let assignments = || self.main_loop.assignments.clone();
+        let stop = || self.stopping.clone();
+        let drain_reports = self.reporter.log_drains.clone();
+        let mut tasks = JoinSet::from_iter([
+            boxed(keeper.follow(stop())),
+            boxed(LogDrains::new(directories(), assignments(), drain_reports).run(stop())),
+            boxed(self.follower.run()),
+            boxed(self.reporter.run()),
+            boxed(self.monitor.run()),
+            boxed(memory::guard(self.executor.clone())),
+            boxed(keep::retained::enforce_limits(directories(), stop())),
+            boxed(instance_logs::enforce_limits(
+                directories(),
+                assignments(),
+                stop(),
+            )),
+            boxed(network::follow(directories(), assignments(), stop())),
+            boxed(nudges::watch_servers(directories(), assignments(), stop())),
+            boxed(network::follow_boundary(
+                directories(),
+                assignments(),
+                stop(),
+            )),
+            boxed(self.main_loop.run()),
+        ]);
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.stopping.cancel();
         self.executor.finish().await;
