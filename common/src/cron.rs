@@ -16,6 +16,7 @@ mod zone;
 
 use std::fmt;
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +31,9 @@ use pattern::Pattern;
 ///
 /// Once accepted, an expression is kept unchanged, even by a release that interprets it differently or cannot read it.
 /// If it cannot be read, it is never due.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(from = "String", into = "String")]
+#[display("{expression}")]
 pub struct Schedule {
     expression: String,
     /// None if this release cannot read the expression.
@@ -99,12 +101,6 @@ const CANDIDATES_MAX: u32 = 64;
 impl fmt::Debug for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Schedule").field(&self.expression).finish()
-    }
-}
-
-impl fmt::Display for Schedule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.expression)
     }
 }
 

@@ -58,6 +58,7 @@ pub mod shared_directory;
 pub mod size;
 pub mod software;
 pub mod statistics;
+mod string_form;
 pub mod suggestions;
 pub mod template;
 pub mod text;

@@ -79,13 +79,7 @@ impl FromStr for Network {
     }
 }
 
-impl TryFrom<String> for Network {
-    type Error = NetworkError;
-
-    fn try_from(text: String) -> Result<Self, NetworkError> {
-        text.parse()
-    }
-}
+crate::try_from_string!(Network);
 
 impl From<Network> for String {
     fn from(network: Network) -> Self {

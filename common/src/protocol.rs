@@ -6,8 +6,7 @@
 
 mod features;
 
-use std::fmt;
-
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +19,7 @@ pub use self::features::Feature;
 #[serde(transparent)]
 // Generated clients have a class with this name.
 #[schemars(rename = "Release")]
+#[derive(Display)]
 pub struct ProtocolVersion(pub u32);
 
 impl ProtocolVersion {
@@ -51,12 +51,6 @@ impl ProtocolVersion {
 impl Default for ProtocolVersion {
     fn default() -> Self {
         Self::FIRST
-    }
-}
-
-impl fmt::Display for ProtocolVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
     }
 }
 

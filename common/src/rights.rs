@@ -1,8 +1,8 @@
 //! The roles of users and programs.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
+#[derive(Display)]
+#[display("{}", self.as_str())]
 pub enum UserRole {
     /// May read states, logs and explanations.
     Viewer,
@@ -35,12 +37,6 @@ impl UserRole {
             Self::Operator => "operator",
             Self::Admin => "admin",
         }
-    }
-}
-
-impl fmt::Display for UserRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }
 

@@ -1,9 +1,9 @@
 //! Settings: variables that users set by command, independently of the code.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::{Display, Into};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,7 @@ pub const VALUES_MAX_BYTES: usize = 256 * 1024;
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(try_from = "String", into = "String")]
+#[derive(Display, Into)]
 pub struct VariableName(String);
 
 /// The text is not a valid name for a setting.
@@ -56,25 +57,7 @@ impl FromStr for VariableName {
     }
 }
 
-impl TryFrom<String> for VariableName {
-    type Error = VariableNameError;
-
-    fn try_from(text: String) -> Result<Self, VariableNameError> {
-        text.parse()
-    }
-}
-
-impl From<VariableName> for String {
-    fn from(name: VariableName) -> Self {
-        name.0
-    }
-}
-
-impl fmt::Display for VariableName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
+crate::try_from_string!(VariableName);
 
 /// The settings for all instance types of an application, and for individual ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

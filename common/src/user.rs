@@ -1,8 +1,8 @@
 //! The names that users log in with.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::{Display, Into};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,7 @@ const CHARACTERS_MAX: usize = 128;
 )]
 #[serde(try_from = "String", into = "String")]
 #[schemars(rename = "PersonName")]
+#[derive(Display, Into)]
 pub struct UserName(String);
 
 /// The text is not a valid user name.
@@ -50,25 +51,7 @@ impl FromStr for UserName {
     }
 }
 
-impl TryFrom<String> for UserName {
-    type Error = UserNameError;
-
-    fn try_from(text: String) -> Result<Self, UserNameError> {
-        text.parse()
-    }
-}
-
-impl From<UserName> for String {
-    fn from(name: UserName) -> Self {
-        name.0
-    }
-}
-
-impl fmt::Display for UserName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
+crate::try_from_string!(UserName);
 
 #[cfg(test)]
 mod tests {

@@ -15,7 +15,6 @@
 //! As soon as `tls/node.pem` exists, the node belongs to its cluster; everything else that it needs is written before.
 
 use std::fs;
-use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
 use common::id::NodeId;
@@ -40,16 +39,8 @@ const AUTHORITY_KEY_FILE: &str = "ca.key";
 const PACEMAKERS_MAX: usize = 16;
 
 /// The directory, locked until this is dropped.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub struct NodeDirectory(LockedDirectory);
-
-impl Deref for NodeDirectory {
-    type Target = LockedDirectory;
-
-    fn deref(&self) -> &LockedDirectory {
-        &self.0
-    }
-}
 
 /// The node's own record.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -219,13 +219,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-impl TryFrom<String> for Endpoint {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
+common::try_from_string!(Endpoint);
 
 impl From<Endpoint> for String {
     fn from(endpoint: Endpoint) -> Self {
@@ -302,13 +296,7 @@ impl FromStr for PortRange {
     }
 }
 
-impl TryFrom<String> for PortRange {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
+common::try_from_string!(PortRange);
 
 impl From<PortRange> for String {
     fn from(range: PortRange) -> Self {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use common::manifest::{is_reserved_variable, variable_name};
 use common::settings::VariableName;
+use derive_more::Display;
 use serde_json::Value;
 
 /// The longest invalid name that a message repeats.
@@ -22,18 +23,13 @@ pub struct Dotenv {
 }
 
 /// A line that cannot be parsed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Display)]
+#[display("line {line} {reason}")]
 pub struct DotenvError {
     /// The line number, starting at 1.
     pub line: usize,
     /// The rest of the sentence "line N …".
     pub reason: String,
-}
-
-impl std::fmt::Display for DotenvError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "line {} {}", self.line, self.reason)
-    }
 }
 
 /// Parses the variables. The last one of the same name wins.

@@ -1,8 +1,8 @@
 //! Crons as the manifest describes them, with defaults filled in.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,8 @@ pub struct CronSpec {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "UPPERCASE")]
+#[derive(Display)]
+#[display("{}", self.as_str())]
 pub enum CronMethod {
     /// The default.
     Get,
@@ -76,12 +78,6 @@ impl CronMethod {
             Self::Patch => "PATCH",
             Self::Delete => "DELETE",
         }
-    }
-}
-
-impl fmt::Display for CronMethod {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 
@@ -116,17 +112,13 @@ pub enum MissedPolicy {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(try_from = "String", into = "String")]
+#[derive(Display)]
+#[display("{instance_type}/{name}")]
 pub struct CronKey {
     /// The instance type that it belongs to.
     pub instance_type: InstanceTypeName,
     /// The cron's name within the instance type. It may contain slashes, unlike the name of a type.
     pub name: CronName,
-}
-
-impl fmt::Display for CronKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.instance_type, self.name)
-    }
 }
 
 impl FromStr for CronKey {
@@ -141,13 +133,7 @@ impl FromStr for CronKey {
     }
 }
 
-impl TryFrom<String> for CronKey {
-    type Error = NameError;
-
-    fn try_from(text: String) -> Result<Self, NameError> {
-        text.parse()
-    }
-}
+crate::try_from_string!(CronKey);
 
 impl From<CronKey> for String {
     fn from(key: CronKey) -> Self {

@@ -7,9 +7,9 @@
 //! wrote to it, and then `heart/src/instances/keep.rs`, which carries their files over.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::Path;
 
+use derive_more::{Display, Into};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ const PATH_MAX_BYTES: usize = 255;
 pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts, unless `exclusive` is false";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash; or an absolute one in an image.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema, Display, Into)]
 #[serde(into = "String")]
 pub struct KeptPath(String);
 
@@ -240,18 +240,6 @@ impl<'de> Deserialize<'de> for KeptPath {
             Self::try_from(text)
         };
         path.map_err(serde::de::Error::custom)
-    }
-}
-
-impl From<KeptPath> for String {
-    fn from(path: KeptPath) -> Self {
-        path.0
-    }
-}
-
-impl fmt::Display for KeptPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
+use derive_more::Display;
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,8 +33,9 @@ const NAME_MAX_BYTES: usize = 256;
 /// The time zone database is part of the program, so a name has the same meaning on every node with the same release.
 /// Once accepted, a name is kept unchanged, even by a release that does not know it. Then nothing is ever due in that
 /// zone.
-#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(from = "String", into = "String")]
+#[display("{name}")]
 pub struct Zone {
     name: String,
     time_zone: Option<TimeZone>,
@@ -216,12 +218,6 @@ impl Hash for Zone {
 impl fmt::Debug for Zone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Zone").field(&self.name).finish()
-    }
-}
-
-impl fmt::Display for Zone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.name)
     }
 }
 

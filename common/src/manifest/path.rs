@@ -1,11 +1,11 @@
 //! Dotted paths such as `instances[0].crons[1].runspec`.
 
-use std::fmt;
+use derive_more::Display;
 
 use super::excerpt::excerpt;
 
 /// A position in the document, as shown to users.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Display)]
 pub(super) struct Path(String);
 
 impl Path {
@@ -33,11 +33,5 @@ impl Path {
     /// The item at `index`, from 0.
     pub(super) fn index(&self, index: usize) -> Self {
         Self(format!("{}[{index}]", self.0))
-    }
-}
-
-impl fmt::Display for Path {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

@@ -11,6 +11,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{env, fmt};
 
+use derive_more::Into;
+
 /// How long to wait for programs to print their versions. A slower one is probably on a disk that does not respond,
 /// but the node has to start anyway.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -60,7 +62,7 @@ pub struct Installed {
 }
 
 /// A full version, such as `3.11.7`. Newer versions are greater.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Into)]
 pub struct Version(Vec<u32>);
 
 impl Version {
@@ -93,12 +95,6 @@ impl Version {
     /// What a manifest may request: `3`, `3.11` and `3.11.7`.
     fn prefixes(&self) -> impl Iterator<Item = Self> {
         (1..=self.0.len()).map(|length| Self(self.0[..length].to_vec()))
-    }
-}
-
-impl From<Version> for Vec<u32> {
-    fn from(version: Version) -> Self {
-        version.0
     }
 }
 

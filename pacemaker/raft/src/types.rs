@@ -5,11 +5,12 @@
 //! and checks what it reads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use bytes::Bytes;
 use common::time::Timestamp;
+use derive_more::Display;
 use openraft::entry::RaftEntry as _;
 use openraft::vote::leader_id_std;
 use openraft::{EntryPayload, Membership};
@@ -50,7 +51,8 @@ pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type LeaderId = leader_id_std::CommittedLeaderId<u64>;
 
 /// The address of a member, and which log it has. This is openraft's node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{address}")]
 pub(crate) struct MemberNode {
     /// `host:port`.
     pub(crate) address: String,
@@ -77,14 +79,9 @@ impl From<PeerAddress> for MemberNode {
     }
 }
 
-impl fmt::Display for MemberNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.address)
-    }
-}
-
 /// The payload of a log entry: a command, and when it was proposed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Display)]
+#[display("proposal of {now}")]
 pub(crate) struct Proposal {
     /// The time on the proposer's clock, which `apply` uses as the current time.
     pub(crate) now: Timestamp,
@@ -119,12 +116,6 @@ impl PartialEq for Encoded {
 }
 
 common::debug_fields!(Encoded);
-
-impl fmt::Display for Proposal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "proposal of {}", self.now)
-    }
-}
 
 fn write_shared<S: Serializer>(command: &Arc<Command>, serializer: S) -> Result<S::Ok, S::Error> {
     command.serialize(serializer)

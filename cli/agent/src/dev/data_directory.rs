@@ -10,7 +10,6 @@
 //!   pacemaker/ heart/ router/   one per role, used only by that role
 //! ```
 
-use std::ops::Deref;
 use std::path::Path;
 
 use common::id::NodeId;
@@ -21,16 +20,8 @@ use crate::error::{Error, Reason};
 use crate::secret::random_text;
 
 /// The directory, locked until this is dropped.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub struct DataDirectory(LockedDirectory);
-
-impl Deref for DataDirectory {
-    type Target = LockedDirectory;
-
-    fn deref(&self) -> &LockedDirectory {
-        &self.0
-    }
-}
 
 /// Random secrets, created once.
 #[derive(Clone, Serialize, Deserialize)]

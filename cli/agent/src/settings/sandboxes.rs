@@ -1,17 +1,18 @@
 //! The text forms of settings for sandboxes.
 
-use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use common::application::Limits;
 use common::manifest::quantity::{self, PIDS_MAX};
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 /// An inclusive range of user IDs, written `FIRST-LAST`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(try_from = "String", into = "String")]
+#[display("{}-{}", self.0.start(), self.0.end())]
 pub struct UserRange(pub RangeInclusive<u32>);
 
 impl FromStr for UserRange {
@@ -32,19 +33,7 @@ impl FromStr for UserRange {
     }
 }
 
-impl TryFrom<String> for UserRange {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
-
-impl fmt::Display for UserRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.0.start(), self.0.end())
-    }
-}
+common::try_from_string!(UserRange);
 
 impl From<UserRange> for String {
     fn from(range: UserRange) -> Self {
@@ -98,13 +87,7 @@ impl FromStr for DefaultLimit {
     }
 }
 
-impl TryFrom<String> for DefaultLimit {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
+common::try_from_string!(DefaultLimit);
 
 impl From<DefaultLimit> for String {
     fn from(limit: DefaultLimit) -> Self {
@@ -136,13 +119,7 @@ impl FromStr for HostDirectory {
     }
 }
 
-impl TryFrom<String> for HostDirectory {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
+common::try_from_string!(HostDirectory);
 
 impl From<HostDirectory> for String {
     fn from(HostDirectory(directory): HostDirectory) -> Self {
