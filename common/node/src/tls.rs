@@ -191,12 +191,6 @@ impl Tls {
         self.active.borrow().renew_at
     }
 
-    /// Changes whenever the identity is replaced, so that long connections can be reopened.
-    #[must_use]
-    pub fn changes(&self) -> Changes {
-        Changes(self.active.subscribe())
-    }
-
     /// The configuration of a server. Clients may present a certificate; see [`peer_identity`].
     #[must_use]
     pub fn server_config(&self) -> Arc<ServerConfig> {
@@ -210,21 +204,6 @@ impl Tls {
         let verifier = ServerVerifier::new(self.roots.clone(), Some(cluster), expected);
         let resolver = CertificateResolver(self.active.subscribe());
         Arc::new(client_config(verifier, Some(resolver)))
-    }
-}
-
-/// Notifies of replaced identities.
-#[derive(Clone)]
-pub struct Changes(watch::Receiver<Arc<ActiveIdentity>>);
-
-common::debug_fields!(Changes);
-
-impl Changes {
-    /// Waits for the next replacement; waits forever if the identity was dropped.
-    pub async fn changed(&mut self) {
-        if self.0.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
     }
 }
 

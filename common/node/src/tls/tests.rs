@@ -189,11 +189,9 @@ async fn replaced_identity_is_used_from_the_next_connection() {
     let server = authority.tls(1, Role::Pacemaker);
     let client = authority.tls(7, Role::Heart);
     let config = client.client_config(ExpectedPeer::Pacemaker);
-    let mut changes = client.changes();
 
     let newer = authority.sign_from(7, Role::Router, today());
     client.replace(newer).unwrap();
-    changes.changed().await;
     let (port, serving) = serve(&server).await;
     handshake(config, port).await.unwrap();
 
