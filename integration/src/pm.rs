@@ -23,7 +23,7 @@ pub fn pm_program() -> Result<PathBuf> {
         .join("pm");
     ensure!(
         program.is_file(),
-        "{} does not exist: build it first with `cargo build -p paasmaker` (scripts/test does)",
+        "{} does not exist: build it first with `cargo build` (scripts/test does)",
         program.display()
     );
     Ok(program)

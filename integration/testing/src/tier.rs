@@ -6,7 +6,7 @@ use std::time::Duration;
 /// A tier of `scripts/test`, which is a profile in `.config/nextest.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// Without a flag.
+    /// The smoke tier, and `--gate`.
     Default,
     /// `--all`.
     All,

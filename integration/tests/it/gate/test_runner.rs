@@ -13,12 +13,11 @@ fn output(command: &mut Command) -> String {
 
 /// The libraries of a selection of crates, each with its features.
 fn libraries(selection: &str) -> BTreeSet<String> {
-    let tree = output(Command::new(env!("CARGO")).args([
-        "tree",
-        "--frozen",
-        "--prefix=none",
-        "--format={p} {f}",
-    ]).args(selection.split(' ')));
+    let tree = output(
+        Command::new(env!("CARGO"))
+            .args(["tree", "--frozen", "--prefix=none", "--format={p} {f}"])
+            .args(selection.split(' ')),
+    );
     let lines = tree
         .lines()
         .filter(|line| !line.is_empty() && !line.contains("(/"));
@@ -99,4 +98,20 @@ async fn cluster_ends_with_the_thread_of_its_test_even_without_a_destructor() ->
     assert_eq!(dev.ended().await?, Some(0));
     dev.mark_passed();
     Ok(())
+}
+
+#[test]
+fn smoke_tier_fails_unless_every_listed_test_has_reported() {
+    let summary = |listed: u32| {
+        let lines = r"['test result: ok. 2 passed; 0 failed\n', 'running 1 test\n']";
+        let program = format!("import smoke; print(smoke.summarize({listed}, {lines}))");
+        output(
+            Command::new("python3")
+                .args(["-Bc", &program])
+                .env("PYTHONPATH", "scripts/test.d"),
+        )
+    };
+
+    assert!(summary(2).ends_with("2 passed, 0 failed\nTrue\n"));
+    assert!(summary(3).ends_with("2 passed, 1 failed\nFalse\n"));
 }
