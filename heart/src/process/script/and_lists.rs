@@ -4,9 +4,19 @@
 //! still decides whether a failure counts: it does not in a condition, before `||`, or after `set +e`. No line moves.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
-/// The beginnings of commands whose failure is an answer, as in `[ -f x ] && b`.
-const TESTS: &str = "[ ,[[,((,! ,test ,command -v ,which ,type ,hash ,grep ,cmp ";
+use regex::Regex;
+
+/// A command whose failure is an answer, as in `[ -f x ] && b`. It may have variables and a path in front.
+static TEST: LazyLock<Regex> = LazyLock::new(|| {
+    let always = r"(\[\[?|!|test|command -v|which|type|hash|cmp)\s|\(\(";
+    let quiet = r"([efp]?grep|ls|diff|id)\b.*\s(-[a-zA-Z]*q|--quiet|&?> ?/dev/null)";
+    Regex::new(&format!(r"^(\w+=\S* +)*(/\S*/)?({always}|{quiet})")).expect("it is valid")
+});
+
+/// A list that ends with one of these expects failures, as in `a && break` in a loop of attempts.
+const JUMPS: [&str; 4] = ["break", "continue", "return", "exit"];
 
 /// The operators, each before those that it begins with.
 const OPERATORS: &str = "&& || ;;& ;; ;& |& <<< <<- << <& >& &> >| < > ; & | ( ) \n";
@@ -45,8 +55,10 @@ struct ScriptReader<'a> {
     rest: &'a str,
     /// The delimiters of the here-documents that begin on the next line.
     delimiters: Vec<String>,
-    /// True if the last command was one of the [`TESTS`].
-    is_test: bool,
+    /// The start of the last command.
+    command: usize,
+    /// True if that command is one of the [`JUMPS`], and does not handle a failure.
+    is_jump: bool,
     edits: Vec<(Range<usize>, String)>,
 }
 
@@ -79,7 +91,7 @@ impl<'a> ScriptReader<'a> {
                 }
                 "&&" => conditions.push(Condition {
                     range: start.take()?..position,
-                    is_test: self.is_test,
+                    is_test: TEST.is_match(&self.script[self.command..position]),
                 }),
                 // All that comes before is one condition, whose failure is handled.
                 "||" => {
@@ -91,13 +103,11 @@ impl<'a> ScriptReader<'a> {
                     if matches!(previous, "<<" | "<<-") {
                         self.delimiters.push(token.replace(['\'', '"', '\\'], ""));
                     } else if at_command && previous != "!" {
-                        self.is_test = TESTS
-                            .split(',')
-                            .any(|test| self.script[position..].starts_with(test));
+                        self.command = position;
+                        self.is_jump = JUMPS.contains(&token) && previous != "||";
                     }
-                    if let Some(closer) =
-                        closer_of(token).filter(|closer| at_command || *closer == ")")
-                    {
+                    let closer = closer_of(token).filter(|closer| at_command || *closer == ")");
+                    if let Some(closer) = closer {
                         self.commands_until(closer, depth + 1)?;
                         (previous, at_command) = (closer, true);
                         continue;
@@ -118,16 +128,11 @@ impl<'a> ScriptReader<'a> {
         // The status of the last list is that of the script, so there a false test must give 0.
         let is_last = depth == 0 && self.rest.trim_start().is_empty();
         for Condition { range, is_test } in conditions.iter().rev() {
-            let ending = if !is_test {
-                let command = self.script[range.clone()]
-                    .lines()
-                    .next()
-                    .unwrap_or_default();
-                format!(
-                    "; else pm__failed='{}'$(exit $?); fi ",
-                    command.trim().replace('\'', r"'\''")
-                )
-            } else if is_last {
+            let ending = if !is_test && !self.is_jump {
+                let first_line = self.script[range.clone()].lines().next();
+                let name = first_line.unwrap_or_default().replace('\'', r"'\''");
+                format!("; else pm__failed='{}'$(exit $?); fi ", name.trim())
+            } else if *is_test && is_last {
                 "; fi ".to_owned()
             } else {
                 continue;
@@ -202,10 +207,10 @@ impl<'a> ScriptReader<'a> {
 
     /// Skips commands whose output becomes an argument. Their failures do not stop the script.
     fn substitution(&mut self, depth: usize) -> Option<()> {
-        let (count, is_test) = (self.edits.len(), self.is_test);
+        let (count, outer) = (self.edits.len(), (self.command, self.is_jump));
         self.commands_until(")", depth + 1)?;
         self.edits.truncate(count);
-        self.is_test = is_test;
+        (self.command, self.is_jump) = outer;
         Some(())
     }
 
@@ -261,6 +266,8 @@ mod tests {
             "ls '/absent é' 2>&1 >/dev/null | false && echo b",
             "[ -d / ] && false && echo b",
             "false && [ -d / ] && echo b",
+            "true | grep -v x 2>/dev/null && echo b",
+            "false && { echo b || exit 1; }",
             "false || false && echo b",
             "if true; then\nfalse && echo b\necho c\nfi",
             "for n in 1 2; do false && echo b; done",
@@ -289,6 +296,10 @@ mod tests {
             "cd / && [ -f absent ] && echo b; pwd",
             "command -v absent >/dev/null && echo b",
             "echo a | grep -q b && echo b",
+            "LC_ALL=C /bin/grep -Eq b /dev/null && echo b",
+            "ls /absent >/dev/null 2>&1 && echo b",
+            "for try in false true false; do $try && break; echo again; done",
+            "false && { echo b; exit 1; }",
             "! true && echo b",
             "{ [ -f /a ] || [ -f /b ]; } && echo b",
             "false && echo b || echo c",
