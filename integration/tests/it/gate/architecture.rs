@@ -258,7 +258,8 @@ impl Source {
     /// Its text without comments and tests.
     fn code(&self) -> String {
         let code = self.text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        code.split_inclusive('\n')
+        code.replace("#[cfg(test)]\nuse ", "// ")
+            .split_inclusive('\n')
             .filter(|line| !line.trim_start().starts_with("//"))
             .collect()
     }
