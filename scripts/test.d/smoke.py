@@ -5,8 +5,8 @@ import subprocess
 import sys
 from collections.abc import Iterable
 
-# The pure crates, and the end-to-end tests that need no root.
-CRATES = ["common", "project", "pacemaker-core", "smoke"]
+# Crates whose tests compile quickly, can share a process, and need neither root nor further programs.
+CRATES = ["common", "logs", "node", "package", "project", "pacemaker-core", "pacemaker-client", "pacemaker-console", "smoke"]
 # Their tests in modules with these names belong to larger tiers.
 LARGER_TIERS = ["gate", "full", "soak"]
 

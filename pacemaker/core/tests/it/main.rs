@@ -5,6 +5,8 @@ mod crons;
 #[cfg(test)]
 mod definitions;
 #[cfg(test)]
+mod gate;
+#[cfg(test)]
 mod generators;
 #[cfg(test)]
 mod golden;
@@ -13,11 +15,7 @@ mod health;
 #[cfg(test)]
 mod machine;
 #[cfg(test)]
-mod properties;
-#[cfg(test)]
 mod random;
-#[cfg(test)]
-mod simulation;
 #[cfg(test)]
 mod stories;
 #[cfg(test)]

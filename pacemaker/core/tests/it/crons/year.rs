@@ -176,44 +176,6 @@ impl Year {
     }
 }
 
-#[test]
-fn thousand_crons_over_a_year_fire_each_slot_once_or_record_why_not() {
-    let mut year = Year::new(7);
-
-    let end = Timestamp(START + YEAR);
-    while year.world.real < end {
-        // Often in the midst of requests: slots lie at quarters of an hour.
-        let quarters = year.world.random.between(1, 700) * 15 * MINUTE;
-        let moment = year.world.random.below(4 * SECOND);
-        let quarter = year.world.real.0 / (15 * MINUTE) * 15 * MINUTE;
-        year.run_until(Timestamp(quarter + quarters + moment).min(end));
-        match year.world.random.below(8) {
-            0..=3 => year.world.kill_leader(),
-            4 => {
-                let outage = year.world.random.below(8 * HOUR);
-                year.world.sleep_for(outage);
-                year.world.kill_leader();
-            }
-            5 => {
-                // Committed, and the leader dies before it sends anything.
-                let slot = (year.world.real.0 / (15 * MINUTE) + 1) * 15 * MINUTE;
-                year.run_until(Timestamp(slot - 1));
-                year.world.sleep_for(1);
-                if let Some(command) = year.world.decisions() {
-                    year.commit_without_sending(&command);
-                }
-                year.world.kill_leader();
-            }
-            _ => year.world.elect(),
-        }
-    }
-    year.run_until(Timestamp(year.world.real.0 + 5 * MINUTE));
-
-    assert_eq!(year.world.state.invariants(), Vec::<String>::new());
-    let (fired, others) = year.check();
-    assert!(fired > 25_000 && others < fired / 50, "{fired} {others}");
-}
-
 impl Year {
     fn commit_without_sending(&mut self, command: &Command) {
         self.world.commit(command);
@@ -223,5 +185,47 @@ impl Year {
         for decision in decisions {
             self.record(decision);
         }
+    }
+}
+
+mod gate {
+    use super::*;
+
+    #[test]
+    fn thousand_crons_over_a_year_fire_each_slot_once_or_record_why_not() {
+        let mut year = Year::new(7);
+
+        let end = Timestamp(START + YEAR);
+        while year.world.real < end {
+            // Often in the midst of requests: slots lie at quarters of an hour.
+            let quarters = year.world.random.between(1, 700) * 15 * MINUTE;
+            let moment = year.world.random.below(4 * SECOND);
+            let quarter = year.world.real.0 / (15 * MINUTE) * 15 * MINUTE;
+            year.run_until(Timestamp(quarter + quarters + moment).min(end));
+            match year.world.random.below(8) {
+                0..=3 => year.world.kill_leader(),
+                4 => {
+                    let outage = year.world.random.below(8 * HOUR);
+                    year.world.sleep_for(outage);
+                    year.world.kill_leader();
+                }
+                5 => {
+                    // Committed, and the leader dies before it sends anything.
+                    let slot = (year.world.real.0 / (15 * MINUTE) + 1) * 15 * MINUTE;
+                    year.run_until(Timestamp(slot - 1));
+                    year.world.sleep_for(1);
+                    if let Some(command) = year.world.decisions() {
+                        year.commit_without_sending(&command);
+                    }
+                    year.world.kill_leader();
+                }
+                _ => year.world.elect(),
+            }
+        }
+        year.run_until(Timestamp(year.world.real.0 + 5 * MINUTE));
+
+        assert_eq!(year.world.state.invariants(), Vec::<String>::new());
+        let (fired, others) = year.check();
+        assert!(fired > 25_000 && others < fired / 50, "{fired} {others}");
     }
 }

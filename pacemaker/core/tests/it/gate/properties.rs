@@ -16,9 +16,9 @@ use pacemaker_core::{Planner, State, next_deadline, plan};
 use proptest::prelude::*;
 use testing::rounds;
 
+use super::simulation::Simulation;
 use crate::generators::{Op, instance_type, ops, version_spec};
 use crate::machine::Machine;
-use crate::simulation::Simulation;
 use crate::world::{Behaviour, World};
 
 /// The longest run.
