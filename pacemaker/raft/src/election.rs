@@ -168,7 +168,7 @@ impl Proposer {
     }
 
     /// Gives the others the first chance in elections for this long. This pacemaker stands only if the cluster has
-    /// been without a leader for [`LAST_CANDIDATE_DELAY`]: a leader that few can reach is better than none.
+    /// been without a leader for `LAST_CANDIDATE_DELAY`: a leader that few can reach is better than none.
     pub async fn defer_candidacy(&self, time: Duration) {
         self.defers_candidacy.store(true, Ordering::Relaxed);
         self.raft.runtime_config().elect(false);
