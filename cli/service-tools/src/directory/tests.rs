@@ -262,7 +262,8 @@ fn count(directory: &Path) {
     let writer = Connection::open(directory.join("db/counts")).unwrap();
     writer.busy_timeout(Duration::from_secs(60)).unwrap();
     for number in 1_u32.. {
-        let insert = "INSERT INTO counts VALUES (?1, randomblob(3000))";
+        // If all rows were large, each backup would take longer than the one before, and let even more rows in.
+        let insert = "INSERT INTO counts VALUES (?1, randomblob(iif(?1 < 1000, 3000, 1)))";
         writer.execute(insert, [number]).unwrap();
         fs::write(directory.join("count.new"), number.to_string()).unwrap();
         fs::rename(directory.join("count.new"), directory.join("count")).unwrap();
