@@ -1,7 +1,7 @@
 //! The `pm` command: parses the arguments, runs the verb, and returns its exit code.
 //!
-//! Hearts start `pm shim`, `pm static` and `pm server` once per instance. These are dispatched before anything else,
-//! because they must start fast and stay small.
+//! Hearts start `pm shim`, `pm static`, `pm server` and `pm kept-paths` for instances. These are dispatched before
+//! anything else, because they must start fast and stay small.
 
 mod command_line;
 mod commands;
@@ -38,6 +38,7 @@ fn main() -> ExitCode {
         Some(verb) if verb == "shim" => return heart::process::shim::main(),
         Some(verb) if verb == "static" => return static_site::main(),
         Some(verb) if verb == "server" => return heart::runtimes::server::main(),
+        Some(verb) if verb == "kept-paths" => return service_tools::kept_paths::main(),
         Some(verb) if verb == SESSION_VERB => {
             return match ssh_session::words() {
                 Ok(words) => match Arguments::read(words.clone()) {

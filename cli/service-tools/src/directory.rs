@@ -25,7 +25,9 @@ use common::freeze::SOCKET_VARIABLE;
 
 use self::archive::Part;
 use self::kept::KeptFiles;
+pub(crate) use self::kept::sync;
 use self::sqlite::Copies;
+pub(crate) use self::sqlite::{SIDECARS, with_suffix};
 use super::{ClientTask, DataSelector, failed};
 use crate::database::test_restore::print_contents;
 use crate::error::ToolError;

@@ -8,6 +8,7 @@ mod dump;
 mod error;
 mod failure;
 mod input;
+pub mod kept_paths;
 
 use std::path::PathBuf;
 

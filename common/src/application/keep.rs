@@ -31,6 +31,8 @@ pub const KEY: &str = "application.keep";
 
 /// The directory in that service in which files are collected before they are moved into place.
 pub const STAGE: &str = ".pm-carrying";
+/// The directory of the store into which the heart puts the files of earlier instances.
+pub const EARLIER_FILES: &str = ".pm-earlier";
 
 /// The route of a heart that takes an application's ID and paths, and returns the bytes that it could carry over.
 pub const WRITTEN_BYTES: &str = "/v1/heart/written-bytes";

@@ -3,10 +3,10 @@
 //! ```text
 //! save replaced files ─► carry over from earlier instances, once ─► package's files, mount points, links ─► mounts
 //! ```
-//! The work is done by `keep/keep.sh`, as the application's user in the sandbox that has the files. So it sees what
+//! The work is done by `pm kept-paths`, as the application's user in the sandbox that has the files. So it sees what
 //! the instance saw, and no link can lead it to files of the node. `sandbox/kept.rs` then mounts the directories.
 //!
-//! `retained` holds the files of removed instances. `recover` prepares those of earlier instances for the script, and
+//! `retained` holds the files of removed instances. `recover` prepares those of earlier instances for that command, and
 //! fills the new volumes of images.
 
 mod databases;

@@ -52,6 +52,7 @@ programs! {
     SQLITE: "sqlite3" from "sqlite3",
     SSH: "ssh" from "openssh-client",
     SSHD: "sshd" from "openssh-server",
+    STRACE: "strace" from "strace",
     UNZIP: "unzip" from "unzip",
     USER_MODE_LINUX: "linux.uml" from "user-mode-linux",
     XFS: "mkfs.xfs" from "xfsprogs",

@@ -1,5 +1,7 @@
 //! Kept paths: what an application writes next to its code persists, and is not lost without a warning.
 
+mod kills;
+
 use anyhow::Result;
 use integration::{DevProcess, TestApp, eventually};
 use serde_json::json;

@@ -322,6 +322,6 @@ fn copy_mode(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Writes everything to the disk, so that it survives a power cut.
-pub(super) fn sync(directory: &Path) -> io::Result<()> {
+pub(crate) fn sync(directory: &Path) -> io::Result<()> {
     Ok(syncfs(File::open(directory)?)?)
 }

@@ -22,7 +22,7 @@ const HEADER: &[u8] = b"SQLite format 3\0";
 /// The size of a database is a multiple of this, the smallest page.
 const PAGE_BYTES: u64 = 512;
 /// The endings of files that belong to a database.
-pub(super) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
+pub(crate) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// How long a copy waits for a transaction to end.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -105,7 +105,7 @@ impl Copies {
 }
 
 /// The path of a file that belongs to a database.
-pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use common::application::keep::{AssignedKeep, KeptPath};
+use common::application::keep::{AssignedKeep, EARLIER_FILES, KeptPath};
 use common::application::{Limits, ShellScript, keep};
 use common::assignment::{Subject, service_of_directory};
 use common::id::InstanceId;
@@ -21,17 +21,14 @@ use crate::instances::sandbox_planner::SandboxInputs;
 use crate::machine::directories::WorkDirectory;
 use crate::process::environment::{ProcessPaths, for_own_script};
 use crate::process::runs;
-use crate::process::script::Scripts;
+use crate::process::script::{EXECUTE, Scripts};
 use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
 use crate::sandbox::MemoryRank;
 use crate::sandbox::Sandbox;
-use crate::sandbox::{DataDirectories, KeptMounts, Priority, chown_all};
+use crate::sandbox::{DataDirectories, KeptMounts, PM, Priority, chown_all};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
 const STEP_LIMIT: Span = Span::seconds(3600);
-
-/// The directory of the store in which the script finds the files of earlier instances.
-const EARLIER_FILES: &str = ".pm-earlier";
 
 /// A process with kept paths that is about to start.
 #[derive(Debug)]
@@ -61,11 +58,7 @@ impl KeepSetup<'_> {
         blocking(move || save_replaced_of_all(&instances, &saved)).await?;
         self.carry_over().await?;
         let mode = if self.home.is_some() { "mount" } else { "link" };
-        let arguments = [mode.to_owned()]
-            .into_iter()
-            .chain(to_arguments(&self.keep.paths));
-        self.step("place", self.directory, arguments.collect())
-            .await?;
+        self.step(mode, self.directory, &self.keep.paths).await?;
         let (directory, paths) = (self.directory.clone(), self.keep.paths.clone());
         blocking(move || KeepRecord::record_placed(&directory, store, paths)).await
     }
@@ -90,24 +83,20 @@ impl KeepSetup<'_> {
                 self.unless_cancelled(runs::wait(&process.shim)).await?;
             }
             let step = if done.is_empty() { "first" } else { "collect" };
-            self.step(step, &writer, to_arguments(&paths).collect())
-                .await?;
+            self.step(step, &writer, &paths).await?;
             done.push((writer, paths));
         }
         let recovery = self.stage_earlier_files().await?;
         if recovery.is_some() {
             if done.is_empty() {
-                self.step("first", self.directory, Vec::new()).await?;
+                self.step("first", self.directory, &[]).await?;
             }
-            let arguments = [EARLIER_FILES.to_owned()]
-                .into_iter()
-                .chain(to_arguments(&self.keep.paths));
-            self.step("recover", self.directory, arguments.collect())
+            self.step("recover", self.directory, &self.keep.paths)
                 .await?;
         } else if done.is_empty() {
             return Ok(());
         }
-        self.step("store", self.directory, Vec::new()).await?;
+        self.step("store", self.directory, &[]).await?;
         tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
         blocking(move || {
             recovery.iter().try_for_each(Recovery::finish)?;
@@ -143,12 +132,12 @@ impl KeepSetup<'_> {
         .await
     }
 
-    /// Runs a step of the script with the files of an instance or build.
+    /// Runs a step of `pm kept-paths` with the files of an instance or build.
     async fn step(
         &self,
         step: &str,
         files: &WorkDirectory,
-        arguments: Vec<String>,
+        paths: &[KeptPath],
     ) -> Result<(), Failure> {
         let (planner, name) = (&self.heart.planner, &self.keep.directory);
         let user = self.heart.owner(self.home, self.subject)?;
@@ -173,16 +162,22 @@ impl KeepSetup<'_> {
                 mounts: data.mounts().collect(),
             })
         });
-        let store = match self.home {
-            Some(_) => Path::new(DIRECTORIES).join(keep::SERVICE),
-            None => self.data().join(name),
+        let (pm, store) = match self.home {
+            Some(_) => (Path::new(PM), Path::new(DIRECTORIES).join(keep::SERVICE)),
+            None => (self.heart.shim_program.as_ref(), self.data().join(name)),
         };
-        let first = [step, &store.to_string_lossy(), keep::STAGE].map(str::to_owned);
+        let first = [
+            &*pm.to_string_lossy(),
+            "kept-paths",
+            step,
+            &store.to_string_lossy(),
+        ]
+        .map(str::to_owned);
         let scripts = Scripts {
             scripts: &[ShellScript {
-                commands: vec![include_str!("../keep/keep.sh").to_owned()],
+                commands: vec![EXECUTE.to_owned()],
             }],
-            arguments: first.into_iter().chain(arguments).collect(),
+            arguments: first.into_iter().chain(to_arguments(paths)).collect(),
             instance: self.instance,
             run_directory: self.directory.keep_run(),
             directory: ProcessPaths::of(self.home, files).home,
@@ -193,7 +188,7 @@ impl KeepSetup<'_> {
             limit: STEP_LIMIT,
             code: FailureCode::Disk,
             lease: None,
-            // This script is not confined, so a package must not replace its programs.
+            // This step is not confined, so a package must not replace its programs.
             sandbox: sandbox.transpose()?.map(|sandbox| Sandbox {
                 ignores_apt_layer: true,
                 ..sandbox
@@ -237,7 +232,7 @@ impl KeepSetup<'_> {
     }
 }
 
-/// The paths as arguments of the script: those that are created as directories end with a slash.
+/// The paths as arguments of a step: those that are created as directories end with a slash.
 fn to_arguments(paths: &[KeptPath]) -> impl Iterator<Item = String> {
     paths.iter().map(|path| {
         let slash = if path.is_directory() { "/" } else { "" };

@@ -162,7 +162,7 @@ impl Recovery {
                 Some(database) => database.to_path_buf(),
                 None => strip_sidecar_suffix(entry),
             };
-            // Without an image, `keep.sh` copies the files of the current instances.
+            // Without an image, `pm kept-paths` copies the files of the current instances.
             if path.is_in_image() || !writer.is_current {
                 let source = File::open(writer.directory.written())?;
                 let id = writer.directory.root().file_name().unwrap_or_default();
