@@ -27,7 +27,7 @@ one_step_protects_everything() {
     # Without a passphrase, it only chooses the bucket.
     echo "$secret" | $advised --endpoint "$endpoint" 2>&1 | grep 'pm cluster backup --every 1d'
     has_problems pm cluster status
-    printf '%s\n' "$secret" 'a "long" passphrase' | $advised --endpoint "$endpoint" --passphrase-stdin | grep '^[A-Z_]*=' >lines
+    printf '%s\n' "$secret" 'a "long" passphrase' | $advised --endpoint "$endpoint" --passphrase-stdin >lines
     pm cluster status | grep 'All is well'
     pm what-if lose 1 | grep 'pm up root@NEW --restore'
     HOME=/nowhere pm cluster backup --check <lines | tee out

@@ -11,6 +11,15 @@ use crate::error::{CommandError, CommandResult, code};
 
 /// The most that a file with the lines may have. They take a few hundred bytes, and people add notes.
 pub(super) const LINES_MAX_BYTES: u64 = 64 * 1024;
+const NAMES: [&str; 7] = [
+    "BUCKET",
+    "ENDPOINT",
+    "REGION",
+    "ACCESS_KEY",
+    "SECRET_KEY",
+    "CLUSTER",
+    "PASSPHRASE",
+];
 
 /// Everything that a restore needs.
 #[derive(Debug)]
@@ -32,7 +41,7 @@ impl RestoreLines {
             .next("if you have compressed a backup, unpack it first")
         };
         let text = common::text::decode(bytes).map_err(|error| refuse(error.to_string()))?;
-        let parsed = dotenv::parse(&text)
+        let parsed = dotenv::parse(&without_notes(&text))
             .map_err(|error| refuse(error.to_string()))?
             .variables
             .into_iter();
@@ -93,6 +102,28 @@ impl RestoreLines {
     }
 }
 
+/// The lines without the rest of the command's output, which may be JSON, and without the notes that people add.
+fn without_notes(text: &str) -> String {
+    if let Ok(output) = serde_json::from_str::<serde_json::Value>(text) {
+        return output["restore_lines"].as_str().unwrap_or(text).to_owned();
+    }
+    // A clean file may have further variables, or values of several lines.
+    if dotenv::parse(text).is_ok() {
+        return text.to_owned();
+    }
+    let is_setting = |line: &str| {
+        let name = line
+            .split_once('=')
+            .map_or("", |(name, _)| name.trim().trim_start_matches("export "));
+        NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
+    };
+    let text = text.replace("\r\n", "\n");
+    let lines = text
+        .split(['\n', '\r'])
+        .map(|line| if is_setting(line) { line } else { "" });
+    Vec::from_iter(lines).join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,6 +147,9 @@ mod tests {
             format!("# Our cluster\n\n  {}", printed.replace('\n', "\n  ")).into_bytes(),
             printed.replace("BUCKET=", "bucket = ").into_bytes(),
             utf16,
+            // S7
+            format!("Backups are kept in s3://backups/one.\n\nKeep these lines.\n\n{printed}Bucket: it's Ada's").into_bytes(),
+            serde_json::json!({ "url": "s3://backups/one", "restore_lines": printed }).to_string().into_bytes(),
         ] {
             assert_eq!(
                 RestoreLines::parse(&saved, "read").unwrap().reveal(),
