@@ -212,3 +212,9 @@ pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), ToolError> {
         "{program} ended with {status}; its own message is above"
     )))
 }
+
+/// Prints a message for the user, although nothing failed.
+fn print_notice(notice: &str) {
+    // A closed standard error does not stop an import.
+    writeln!(io::stderr(), "note: {notice}").ok();
+}

@@ -10,10 +10,13 @@ mod extensions;
 mod lexer;
 pub(super) mod mysql;
 pub(super) mod postgres;
+mod rights;
 mod script;
 mod statement;
 
 use std::io::{self, Read, Write};
+
+use common::api::backups::TestDepth;
 
 use self::completeness::Completeness;
 use self::databases::Databases;
@@ -28,6 +31,17 @@ const BEGIN: [&str; 2] = ["BEGIN ", "START TRANSACTION "];
 const END: [&str; 3] = ["COMMIT ", "END ", "ROLLBACK "];
 /// How statements begin that are also in dumps of databases without tables.
 const PREAMBLE: [&str; 2] = ["SET ", "CREATE EXTENSION "];
+
+/// The reason for loading a dump.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LoadPurpose {
+    /// It is added to a database, which keeps its own settings.
+    Import,
+    /// It becomes the whole database.
+    Restore,
+    /// Its rows are counted, so nothing may hide them.
+    Test(TestDepth),
+}
 
 /// What to do with a piece of a dump.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,6 +71,11 @@ pub(super) trait Rules {
     /// Further information about an error of the server.
     fn explain(&self, _reason: &str) -> Option<String> {
         None
+    }
+
+    /// The statements that follow a dump whose end has been checked.
+    fn last_statements(&self) -> Vec<u8> {
+        Vec::new()
     }
 
     /// A message for the user after a successful import.
@@ -274,7 +293,7 @@ mod tests {
 
     /// The lines that PostgreSQL gets.
     fn postgres(dump: &str) -> Vec<String> {
-        let (sql, _) = import(Postgres::new(POSTGRES), dump).unwrap();
+        let (sql, _) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
         assert_eq!(
             sql.matches('\n').count(),
             dump.matches('\n').count(),
@@ -293,7 +312,11 @@ mod tests {
         let dump = "CREATE INDEX a ON b (c);\nCOPY public.b (c) FROM stdin;\n1\n\\.\nINSERT INTO b VALUES (2);\n\
                     ALTER TABLE b ADD CHECK (c > 0);\n";
 
-        let (sql, _) = import(SchemaOnly(&mut Postgres::new(POSTGRES)), dump).unwrap();
+        let (sql, _) = import(
+            SchemaOnly(&mut Postgres::new(POSTGRES, LoadPurpose::Import)),
+            dump,
+        )
+        .unwrap();
 
         assert_eq!(
             sql,
@@ -315,7 +338,8 @@ mod tests {
             format!("CREATE TABLE IF NOT EXISTS a (t text DEFAULT '{text}');\nDO $a${text}$a$;\n");
 
         for dump in [&rows, &copy, &body] {
-            let (sql, notices) = import(Postgres::new(POSTGRES), dump).unwrap();
+            let (sql, notices) =
+                import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
             assert_eq!((&sql, notices), (dump, Vec::new()));
         }
         let procedure = format!("CREATE PROCEDURE a() SELECT '{text}';\n");
@@ -419,7 +443,8 @@ mod tests {
 
     #[test]
     fn truncated_dump_is_refused() {
-        let postgres = |dump: &str| refused(import(Postgres::new(POSTGRES), dump));
+        let postgres =
+            |dump: &str| refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), dump));
         let mysql = |dump: &str| refused(import(Mysql::new(MARIADB), dump));
         let (begin, end) = (
             "-- PostgreSQL database dump\n",
@@ -451,11 +476,14 @@ mod tests {
     fn a_dump_of_several_databases_is_refused() {
         let postgres = "CREATE ROLE a;\n\\connect template1\nSET lock_timeout = 0;\n\\connect shop\nCREATE TABLE a ();\n";
         assert_eq!(
-            refused(import(Postgres::new(POSTGRES), postgres)),
+            refused(import(
+                Postgres::new(POSTGRES, LoadPurpose::Import),
+                postgres
+            )),
             "accepted"
         );
         let reason = refused(import(
-            Postgres::new(POSTGRES),
+            Postgres::new(POSTGRES, LoadPurpose::Import),
             &format!("{postgres}\\connect blog\nCREATE TABLE a ();\n"),
         ));
         assert!(

@@ -14,7 +14,7 @@ use crate::manifest::shape::{KnownPlugin, Parameters, Table};
 
 pub use self::mongodb::MONGODB;
 pub use self::mysql::MYSQL;
-pub use self::postgres::{POSTGRES, POSTGRES_VERSIONS};
+pub use self::postgres::{POSTGRES, POSTGRES_BACKUP_START, POSTGRES_SETTINGS, POSTGRES_VERSIONS};
 pub use self::redis::REDIS;
 pub use crate::application::{ATTACHED, FILESYSTEM, PARAMETERS};
 

@@ -6,10 +6,10 @@ use std::thread::{self, JoinHandle};
 
 use common::api::backups::TestDepth;
 
-use super::Database;
+use super::{Database, print_notice};
 use crate::dump::mysql::{self, BAD_STRING_ERROR, Mysql};
 use crate::dump::postgres::{self, Postgres};
-use crate::dump::{self, CopyError, Rules, SchemaOnly};
+use crate::dump::{self, CopyError, LoadPurpose, Rules, SchemaOnly};
 use crate::error::ToolError;
 use crate::failed;
 use crate::failure::ClientFailure;
@@ -40,24 +40,28 @@ const WARNING_PREFIXES: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Co
 
 /// Adds the data from standard input to the database.
 pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
-    load(database, "", TestDepth::Full)
+    load(database, "", LoadPurpose::Import)
 }
 
 /// Replaces everything in the database with the data from standard input.
 pub(crate) fn restore(database: &Database) -> Result<(), ToolError> {
     match database.protocol {
-        _ if !database.is_live => load(database, "", TestDepth::Full),
+        _ if !database.is_live => load(database, "", LoadPurpose::Restore),
         "mysql" => load(
             database,
             &database.query(EMPTY_MYSQL)?.replace('\n', " "),
-            TestDepth::Full,
+            LoadPurpose::Restore,
         ),
-        _ => load(database, EMPTY_POSTGRES, TestDepth::Full),
+        _ => load(database, EMPTY_POSTGRES, LoadPurpose::Restore),
     }
 }
 
 /// Executes the SQL from standard input, after these statements.
-pub(crate) fn load(database: &Database, first: &str, depth: TestDepth) -> Result<(), ToolError> {
+pub(crate) fn load(
+    database: &Database,
+    first: &str,
+    purpose: LoadPurpose,
+) -> Result<(), ToolError> {
     let protocol = database.protocol;
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
@@ -71,12 +75,11 @@ pub(crate) fn load(database: &Database, first: &str, depth: TestDepth) -> Result
             database,
             program,
             first,
-            last: "",
-            depth,
+            purpose,
         };
         return client.run(rules, sql);
     }
-    let rules = Postgres::new(&database.query(postgres::INFO_QUERY)?);
+    let rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, purpose);
     // As arguments, these statements do not change the line numbers of the dump.
     let begin = format!("{}{first}", postgres::BEGIN_IMPORT);
     let begin = [&begin, postgres::FUNCTIONS].map(|statements| format!("--command={statements}"));
@@ -85,19 +88,17 @@ pub(crate) fn load(database: &Database, first: &str, depth: TestDepth) -> Result
         database,
         program,
         first: "",
-        last: postgres::END_IMPORT,
-        depth,
+        purpose,
     };
     client.run(rules, sql)
 }
 
-/// A database's own client, and the statements that it executes before and after the dump.
+/// A database's own client, and the statements that it executes before the dump.
 struct Client<'a> {
     database: &'a Database,
     program: Command,
     first: &'a str,
-    last: &'a str,
-    depth: TestDepth,
+    purpose: LoadPurpose,
 }
 
 impl Client<'_> {
@@ -148,11 +149,12 @@ impl Client<'_> {
         input: &mut impl Write,
     ) -> Result<(), CopyError> {
         input.write_all(self.first.as_bytes())?;
-        match self.depth {
-            TestDepth::Schema => dump::copy(sql, &mut SchemaOnly(rules), input)?,
-            TestDepth::Full => dump::copy(sql, rules, input)?,
+        if self.purpose == LoadPurpose::Test(TestDepth::Schema) {
+            dump::copy(sql, &mut SchemaOnly(rules), input)?;
+        } else {
+            dump::copy(sql, rules, input)?;
         }
-        input.write_all(self.last.as_bytes())?;
+        input.write_all(&rules.last_statements())?;
         Ok(input.flush()?)
     }
 }
@@ -184,12 +186,6 @@ fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
     result
         .map_err(|_| failed("a thread panicked"))?
         .map_err(|error| io_error(&error))
-}
-
-/// Prints a message for the user, although nothing failed.
-fn print_notice(notice: &str) {
-    // A closed standard error does not stop an import.
-    writeln!(io::stderr(), "note: {notice}").ok();
 }
 
 fn refused(reason: impl Into<String>) -> ToolError {

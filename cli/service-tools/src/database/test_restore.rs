@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use common::api::backups::TestDepth;
 
 use super::{Database, import};
+use crate::dump::LoadPurpose;
 use crate::error::ToolError;
 use crate::failed;
 
@@ -16,7 +17,7 @@ pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolE
     if database.is_live {
         return Err(failed("a test needs an empty database: give `--database`"));
     }
-    import::load(database, "", depth)?;
+    import::load(database, "", LoadPurpose::Test(depth))?;
     let tables = database.query(database.kind.client.tables)?;
     let tables: Vec<&str> = tables.lines().collect();
     let mut counts = vec![(tables.len() as u64, "table")];

@@ -1,13 +1,16 @@
 //! The changes that an import makes to a dump of PostgreSQL. Statements about accounts, the other server and
 //! transactions are left out, and new objects replace existing ones with the same name.
+//!
+//! A restore keeps the privileges and settings of a backup. Like all its statements, they run as the application.
 
 use std::collections::HashSet;
 
 use super::extensions::Extensions;
 use super::lexer::Dialect;
+use super::rights::FormerOwner;
 use super::script::StatementEnd;
 use super::statement::Statement;
-use super::{BEGIN, Decision, Rules};
+use super::{BEGIN, Decision, LoadPurpose, Rules};
 
 /// A query for the settings that the server knows, for the extensions that are installed or that the application may
 /// create, and for the tables of extensions that it may not write to.
@@ -19,12 +22,11 @@ pub(crate) const INFO_QUERY: &str = "SELECT 'setting ' || lower(name) FROM pg_se
     JOIN pg_class c ON classid = 'pg_class'::regclass AND objid = c.oid JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE deptype = 'e' AND relkind = 'r' AND NOT has_table_privilege(c.oid, 'INSERT')";
 /// Begins an import. Another session may have left a transaction with a lock open.
-pub(crate) const BEGIN_IMPORT: &str =
-    "BEGIN; SET client_min_messages = warning; SET lock_timeout = '60s'; ";
+pub(crate) const BEGIN_IMPORT: &str = "BEGIN READ WRITE; SET client_min_messages = warning; SET statement_timeout = 0; SET lock_timeout = '60s'; ";
 /// Defines functions that replace tables and other things.
 pub(crate) const FUNCTIONS: &str = include_str!("postgres.sql");
-/// Ends an import, after the end of the dump has been checked.
-pub(crate) const END_IMPORT: &str = "\nSELECT pg_temp.pm_drop_replaced();\nCOMMIT;\n";
+/// Statements about privileges, which a backup keeps.
+const PRIVILEGES: &[&str] = &["ALTER DEFAULT PRIVILEGES ", "GRANT ", "REVOKE "];
 
 /// Statements about owners and rights. Everything that is imported belongs to the application.
 const ACCOUNTS: &[&str] = &[
@@ -79,6 +81,11 @@ const OPTIONAL: &[&str] = &[
     "CREATE USER MAPPING ",
     "DROP SCHEMA ",
 ];
+/// The errors of optional statements.
+const UNAVAILABLE: &str =
+    "feature_not_supported OR undefined_file OR duplicate_object OR dependent_objects_still_exist";
+/// The errors of a privilege whose object was optional, or belongs to another role.
+const NOT_GRANTABLE: &str = "undefined_table OR undefined_column OR undefined_function OR invalid_schema_name OR invalid_grant_operation";
 /// Statements that create objects, and the function that makes room for each.
 const REPLACING: &[(&str, &str)] = &[
     ("CREATE AGGREGATE ", "pm_replace_function"),
@@ -113,11 +120,16 @@ pub(crate) struct Postgres {
     /// Statements about accounts that were left out.
     accounts: usize,
     extensions: Extensions,
+    purpose: LoadPurpose,
+    /// None unless the dump is a backup.
+    owner: Option<FormerOwner>,
+    /// The privileges and settings of a backup. They come last, because they could hinder its loading.
+    deferred: Vec<u8>,
 }
 
 impl Postgres {
     /// The rules for a server with this result of [`INFO_QUERY`].
-    pub(crate) fn new(info: &str) -> Self {
+    pub(crate) fn new(info: &str, purpose: LoadPurpose) -> Self {
         let of = |kind: &str| {
             let info = info.lines().filter_map(|fact| fact.strip_prefix(kind));
             info.map(str::to_owned).collect()
@@ -127,6 +139,9 @@ impl Postgres {
             read_only: of("table "),
             accounts: 0,
             extensions: Extensions::new(info),
+            purpose,
+            owner: None,
+            deferred: Vec::new(),
         }
     }
 
@@ -137,6 +152,19 @@ impl Postgres {
             ["SET", name, "=" | "TO", ..] => self.settings.contains(&name.to_ascii_lowercase()),
             _ => true,
         }
+    }
+
+    /// The statement for this application. After these errors, the import continues with a warning.
+    fn best_effort(&self, statement: &Statement<'_>, errors: &str) -> Vec<u8> {
+        let owner = self.owner.as_ref();
+        let text = owner.map_or_else(
+            || statement.text.to_vec(),
+            |owner| owner.replace_in(statement),
+        );
+        if statement.end == StatementEnd::Later {
+            return text;
+        }
+        catching(text, errors)
     }
 
     fn is_read_only(&self, table: &[u8]) -> bool {
@@ -153,7 +181,25 @@ impl Rules for Postgres {
         let is_one_of = |list: &[&str]| list.iter().any(|prefix| head.starts_with(prefix));
         if is_one_of(OPTIONAL) {
             self.extensions.observe(head);
-            return Ok(best_effort(statement));
+            return Ok(Decision::Replace(self.best_effort(statement, UNAVAILABLE)));
+        }
+        if let Some(owner) = FormerOwner::read(statement) {
+            self.owner = Some(owner);
+            return Ok(Decision::LeaveOut);
+        }
+        let is_setting = head.starts_with("DO '") || head.starts_with("DO E");
+        if self.owner.is_some()
+            && (is_setting || is_one_of(PRIVILEGES))
+            && statement.end != StatementEnd::Later
+        {
+            if self.purpose != LoadPurpose::Import {
+                self.deferred
+                    .extend(self.best_effort(statement, NOT_GRANTABLE));
+            }
+            return Ok(Decision::LeaveOut);
+        }
+        if self.owner.is_some() && head.starts_with("REFRESH MATERIALIZED VIEW ") {
+            return Ok(Decision::Replace(refresh(statement)));
         }
         if is_one_of(ACCOUNTS) || head.starts_with("ALTER ") && changes_owner(statement) {
             self.accounts += 1;
@@ -220,6 +266,21 @@ impl Rules for Postgres {
         })
     }
 
+    fn last_statements(&self) -> Vec<u8> {
+        let end: &[u8] = match self.purpose {
+            LoadPurpose::Import | LoadPurpose::Restore => b"\nCOMMIT;\n",
+            LoadPurpose::Test(_) => {
+                b"\nROLLBACK TO loaded; SELECT pg_temp.pm_show_all_rows(); COMMIT;\n"
+            }
+        };
+        [
+            b"\nSELECT pg_temp.pm_drop_replaced(); SAVEPOINT loaded;\n",
+            &self.deferred[..],
+            end,
+        ]
+        .concat()
+    }
+
     fn notices(&self) -> Vec<String> {
         let mut notices = self.extensions.advice.clone();
         let accounts = match self.accounts {
@@ -243,17 +304,34 @@ fn changes_owner(statement: &Statement<'_>) -> bool {
     matches!(&keywords[..], [.., owner, to, _] if owner == "OWNER" && to == "TO")
 }
 
-/// If the statement fails, the import continues with a warning.
-fn best_effort(statement: &Statement<'_>) -> Decision {
-    let has_tag = statement.text.windows(TAG.len()).any(|text| text == TAG);
-    if statement.end == StatementEnd::Later || has_tag {
-        return Decision::Keep;
+/// Refreshes a materialized view. If its tables force policies, it gets what the application's own refresh would.
+fn refresh(statement: &Statement<'_>) -> Vec<u8> {
+    let handler = b" EXCEPTION WHEN insufficient_privilege THEN \
+        RAISE WARNING 'refresh your materialized views, because one may lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
+    let attempts = [
+        b"BEGIN SET LOCAL row_security = off; ",
+        statement.text,
+        handler,
+        statement.text,
+        b" END",
+    ];
+    // A policy may need a setting of the application's sessions.
+    catching(
+        attempts.concat(),
+        "data_exception OR raise_exception OR object_not_in_prerequisite_state",
+    )
+}
+
+/// Wraps statements, so that a missing privilege, a missing object and these other errors only cause a warning.
+fn catching(statements: Vec<u8>, errors: &str) -> Vec<u8> {
+    if statements.windows(TAG.len()).any(|text| text == TAG) {
+        return statements;
     }
-    let text = statement.text.strip_suffix(b";");
-    let text = text.unwrap_or(statement.text);
-    let handler = b"; EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_file OR undefined_object \
-        OR duplicate_object OR dependent_objects_still_exist THEN RAISE WARNING 'left out: %', SQLERRM; END ";
-    Decision::Replace([b"DO ", TAG, b" BEGIN ", text, handler, TAG, b";"].concat())
+    let text = statements.strip_suffix(b";").unwrap_or(&statements);
+    let handler = format!(
+        "; EXCEPTION WHEN insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: %', SQLERRM; END "
+    );
+    [b"DO ", TAG, b" BEGIN ", text, handler.as_bytes(), TAG, b";"].concat()
 }
 
 /// Makes room for the object that the statement creates.

@@ -9,6 +9,20 @@ pub const POSTGRES: &str = "paasmaker.service.postgres";
 /// The major versions that managed servers can ask for. The end leaves room for those that appear after this release.
 pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<u32> = 14..=99;
 
+/// A query for the settings of databases and roles, each with its `name`, its `value`, and the `clause` that sets it.
+/// Lists have to be taken apart, because a quoted list would be a single name.
+pub const POSTGRES_SETTINGS: &str = r#"
+SELECT setdatabase, setrole, name, value, format('SET %I TO %s', name,
+    CASE WHEN name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries')
+        THEN (SELECT coalesce(string_agg(quote_literal(replace(coalesce(part[1], part[2]), '""', '"')), ', '), '''''')
+            FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^", ]+)', 'g') AS part)
+        ELSE quote_literal(value) END) AS clause
+FROM pg_db_role_setting, unnest(setconfig) AS setting,
+    split_part(setting, '=', 1) AS name, substr(setting, strpos(setting, '=') + 1) AS value"#;
+
+/// The beginning of a backup that has the settings and privileges of its database. The name of the owner follows.
+pub const POSTGRES_BACKUP_START: &str = "SET paasmaker.owner = ";
+
 pub(super) const KIND: ServiceKind = ServiceKind {
     plugin: POSTGRES,
     port: 5432,
@@ -59,7 +73,6 @@ const CLIENT: ClientPrograms = ClientPrograms {
     export: &[
         "pg_dump",
         "--no-owner",
-        "--no-privileges",
         "--clean",
         "--if-exists",
         // Another session may have left a transaction open.
