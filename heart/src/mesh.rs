@@ -265,7 +265,7 @@ fn plain_ports(mesh: &Mesh, node: NodeId, ports: &TunnelPorts) -> io::Result<BTr
         .filter(|_| mesh.wants_encryption && !others.is_empty())
     {
         let open = tcp_sockets(table)?.filter(|one| {
-            one.state == TCP_ESTABLISHED && others.contains(&one.remote.to_canonical())
+            one.state == TCP_ESTABLISHED && others.contains(&one.remote.ip().to_canonical())
         });
         found.extend(
             open.map(|one| one.local.port())

@@ -19,7 +19,7 @@ pub struct TcpSocket {
     /// The address on this machine.
     pub local: SocketAddr,
     /// The address of its other end.
-    pub remote: IpAddr,
+    pub remote: SocketAddr,
     /// The state, such as [`TCP_LISTEN`].
     pub state: u8,
     /// The ID of the user to whom it belongs.
@@ -47,10 +47,16 @@ pub fn tcp_sockets(table: &str) -> io::Result<impl Iterator<Item = TcpSocket> + 
 /// headline.
 fn parse(line: &str) -> Option<TcpSocket> {
     let mut fields = line.split_ascii_whitespace();
-    let (address, port) = fields.nth(1)?.rsplit_once(':')?;
+    let end = |field: &str| {
+        let (address, port) = field.rsplit_once(':')?;
+        Some(SocketAddr::new(
+            parse_address(address)?,
+            u16::from_str_radix(port, 16).ok()?,
+        ))
+    };
     Some(TcpSocket {
-        local: SocketAddr::new(parse_address(address)?, u16::from_str_radix(port, 16).ok()?),
-        remote: parse_address(fields.next()?.rsplit_once(':')?.0)?,
+        local: end(fields.nth(1)?)?,
+        remote: end(fields.next()?)?,
         state: u8::from_str_radix(fields.next()?, 16).ok()?,
         // The queues, the timer and the retransmits come first, and the timeout between the two.
         user: fields.nth(3)?.parse().ok()?,
@@ -103,7 +109,7 @@ mod tests {
         let line = "   1: 0100007F:9C40 0100007F:10FA 06 00000000:00000000 00:00000000 00000000  1000        0 4711 1";
 
         let expected = TcpSocket {
-            remote: Ipv4Addr::LOCALHOST.into(),
+            remote: "127.0.0.1:4346".parse().unwrap(),
             local: "127.0.0.1:40000".parse().unwrap(),
             state: TCP_TIME_WAIT,
             user: 1000,

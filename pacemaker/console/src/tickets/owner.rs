@@ -44,7 +44,7 @@ mod tests {
         ];
         let owner = |port| {
             let sockets = sockets.iter().map(|(port, state, user)| TcpSocket {
-                remote: std::net::Ipv4Addr::LOCALHOST.into(),
+                remote: at(1),
                 local: at(*port),
                 state: *state,
                 user: *user,
