@@ -21,6 +21,8 @@ pub const CREDENTIAL: &str = "standby";
 pub const SLOT_VARIABLE: &str = "SERVER_PLACE";
 /// Its value on the other nodes than the primary's.
 pub const STANDBY_SLOT: &str = "standby";
+/// The file that a restore leaves in place of a broken server's files. Without it, a primary never starts empty.
+pub const START_EMPTY_FILE: &str = "start-empty";
 
 /// The variable that is set for a managed server for which no standby is wanted. Clients connect to it directly.
 pub const DIRECT_VARIABLE: &str = "SERVER_DIRECT";

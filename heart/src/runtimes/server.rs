@@ -10,7 +10,9 @@
 //! To read how PostgreSQL changes its major version, read `upgrade`, then `conversion`. For its standby, read
 //! `supervisor`.
 
+mod abandoned;
 mod conversion;
+mod dump;
 mod mariadb;
 mod missing;
 mod postgres;
@@ -82,24 +84,25 @@ struct ServerSettings {
 /// Executes the server that the arguments name, or runs a task on its data.
 #[must_use]
 pub fn main() -> ExitCode {
-    if env::args_os().nth(2).is_some_and(|arg| arg == "replay") {
-        return replay::main();
-    }
-    let reason = if env::args_os().nth(2).is_some_and(|arg| arg == "task") {
-        let args = env::args_os().skip(3);
-        let args: Vec<String> = args.map(|arg| arg.display().to_string()).collect();
-        match upgrade::run(&args) {
-            Ok(()) => return ExitCode::SUCCESS,
-            Err(error) => error.to_string(),
-        }
-    } else {
-        match start() {
-            Ok(()) => return ExitCode::SUCCESS,
-            Err(error) => format!("could not run the server: {error}"),
-        }
+    let words: Vec<String> = env::args_os()
+        .skip(2)
+        .map(|word| word.display().to_string())
+        .collect();
+    let (outcome, context) = match words
+        .split_first()
+        .map(|(verb, rest)| (verb.as_str(), rest))
+    {
+        Some(("dump", arguments)) => (dump::run(arguments), ""),
+        Some(("end-abandoned", [port])) => (abandoned::end(port), ""),
+        Some(("replay", arguments)) => (replay::run(arguments), "could not replay the archive: "),
+        Some(("task", arguments)) => (upgrade::run(arguments), ""),
+        _ => (start(), "could not run the server: "),
+    };
+    let Err(error) = outcome else {
+        return ExitCode::SUCCESS;
     };
     // If stderr is closed, there is still the exit code.
-    writeln!(io::stderr(), "{reason}").unwrap_or_default();
+    writeln!(io::stderr(), "{context}{error}").unwrap_or_default();
     ExitCode::FAILURE
 }
 

@@ -3,23 +3,23 @@
 //!
 //! It runs as a task in an empty sandbox, whose files are deleted when it ends. The server has no port.
 
+mod position;
+
 use std::env;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Component, Path, PathBuf};
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use common::manifest::service::ADMINISTRATOR;
-use common::toolchain::PROGRAMS_CREDENTIAL;
+use common::secret::Secret;
 use common::wal_archive::FilePart;
 use flate2::bufread::MultiGzDecoder;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::json;
 
+use super::dump::ServerAccess;
 use super::postgres::program_for;
-use super::{input, run};
 
 /// The directory of the socket: the data directory, in which server and clients run. Its real path may be too long.
 const SOCKETS: &str = "/proc/self/cwd";
@@ -44,18 +44,8 @@ const SETTINGS: &[&str] = &[
     "log_line_prefix=",
 ];
 
-pub(super) fn main() -> ExitCode {
-    let Err(error) = recover() else {
-        return ExitCode::SUCCESS;
-    };
-    // If stderr is closed, there is still the exit code.
-    writeln!(io::stderr(), "could not replay the archive: {error}").unwrap_or_default();
-    ExitCode::FAILURE
-}
-
-fn recover() -> io::Result<()> {
-    let args: Vec<String> = env::args().skip(3).collect();
-    let [major, database, time] = args.as_slice() else {
+pub(super) fn run(arguments: &[String]) -> io::Result<()> {
+    let [major, database, time] = arguments else {
         let usage = "`pm server replay` is started by the leader: MAJOR DATABASE TIME";
         return Err(io::Error::other(usage));
     };
@@ -132,11 +122,19 @@ impl TemporaryServer {
     fn start(program: PathBuf, data: PathBuf, time: &str) -> io::Result<Self> {
         fs::write(data.join("recovery.signal"), "")?;
         fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
+        let target = match position::before_drop(&program, &data, time)? {
+            Some(position) => format!(
+                "recovery_target_lsn={:X}/{:X}",
+                position >> 32,
+                position & 0xFFFF_FFFF
+            ),
+            // The server reads its settings before it knows the names of time zones.
+            None => format!("recovery_target_time={}", time.replace('Z', "+00")),
+        };
         let overrides = [
             format!("recovery_target_timeline={}", newest_timeline(&data)?),
             format!("unix_socket_directories={SOCKETS}"),
-            // The server reads its settings before it knows the names of time zones.
-            format!("recovery_target_time={}", time.replace('Z', "+00")),
+            target,
         ];
         let mut command = Command::new(&program);
         command.arg("-D").arg(&data);
@@ -183,30 +181,19 @@ impl TemporaryServer {
         )))
     }
 
-    /// Lets the client of services make the backup, with the rights of the application, as it does for the live server.
     fn dump(&self, database: &str) -> io::Result<()> {
-        let mut psql = Command::new(self.program.with_file_name("psql"));
-        psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--host", SOCKETS]);
-        psql.args(["--username", ADMINISTRATOR, "--dbname", "postgres"]);
-        psql.arg(format!("--set=owner={database}"))
-            .current_dir(&self.data);
-        // After a change of its password, the application logs in with another role.
-        run(psql.stdin(input("ALTER ROLE :\"owner\" LOGIN;")?))?;
-        let services = json!({ "db": {
-            "protocol": "pgsql", "hostname": SOCKETS, "port": 5432, "username": database, "database": database,
-            PROGRAMS_CREDENTIAL: self.program.with_file_name(""),
-        }});
-        let mut client = Command::new(env::current_exe()?);
-        client
-            .args(["service", "client", "backup", "db"])
-            .current_dir(&self.data);
-        client.env("PM_SERVICES", services.to_string());
-        if client.status()?.success() {
-            return Ok(());
-        }
-        Err(io::Error::other(
-            "the recovered database could not be dumped",
-        ))
+        let access = ServerAccess {
+            program: &self.program,
+            directory: &self.data,
+            host: SOCKETS,
+            port: "5432",
+            password: &Secret::new(String::new()),
+        };
+        // A drop first marks its database as invalid, with a limit of -2, and no rollback undoes that.
+        access.query(
+            "UPDATE pg_database SET datconnlimit = greatest(datconnlimit, -1), datallowconn = true",
+        )?;
+        access.dump(database)
     }
 
     fn stop(mut self) -> io::Result<()> {

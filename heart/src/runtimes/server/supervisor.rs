@@ -29,7 +29,7 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
-use common::replication::{SLOT_VARIABLE, STANDBY_SLOT, ServerDuty};
+use common::replication::{SLOT_VARIABLE, STANDBY_SLOT, START_EMPTY_FILE, ServerDuty};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::member::Member;
@@ -43,8 +43,10 @@ pub(super) fn run(settings: ServerSettings) -> io::Result<()> {
     let slot = std::env::var(SLOT_VARIABLE).ok();
     let joins = slot.as_deref() == Some(STANDBY_SLOT);
     let member = Arc::new(Member::load(settings, joins)?);
-    if slot.is_none() && member.duty() == Some(ServerDuty::Single) {
+    let permission = member.settings.data.join(START_EMPTY_FILE);
+    if (slot.is_none() || permission.exists()) && member.duty() == Some(ServerDuty::Single) {
         create_data(&member.settings)?;
+        host::remove_if_present(&permission)?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

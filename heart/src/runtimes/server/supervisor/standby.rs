@@ -13,6 +13,7 @@ use super::member::{Member, log, standby_signal};
 use super::primary::with_timeout;
 use super::process::{Mode, Postgres};
 use super::{copy, former};
+use crate::runtimes::server::postgres::major_of_data;
 
 /// The time between two looks at PostgreSQL, and between two requests to a primary that is not ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -41,7 +42,8 @@ pub(super) async fn follow(
     let mut can_stream = true;
     loop {
         let attempt = async {
-            if !can_stream || !standby_signal(&member.live_dir()).exists() {
+            let is_damaged = major_of_data(&member.live_dir()).is_err();
+            if !can_stream || is_damaged || !standby_signal(&member.live_dir()).exists() {
                 let lineage = wait_for_primary(member, primary).await;
                 if !former::rejoin(member, &lineage).await? {
                     copy::replace_data(member, primary, &lineage).await?;
