@@ -29,9 +29,10 @@ use crate::consensus::peer_requests::Pacemakers;
 use crate::context::ClusterContext;
 use crate::crash_point::Crash;
 use crate::data::backups::cluster::ScheduledBackups;
+use crate::data::backups::cluster::recent::BackupsAfterChanges;
 use crate::data::{
-    Archiver, BackupSchedule, DataDrains, Discards, FileStandbys, JobProgress, OldDataDeletions,
-    Recoveries, Rescues, TestRestores, Upgrades,
+    Archiver, BackupSchedule, DataDrains, Discards, FileStandbys, JobProgress,
+    OldDataDeletions, Recoveries, Rescues, TestRestores, Upgrades,
 };
 use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
@@ -333,7 +334,9 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(TestRestores(backups.clone()));
     if let Some(writer) = api.backup_writer() {
         let runner = backups.clone();
-        duties.start(ScheduledBackups { writer, runner });
+        let scheduled = ScheduledBackups { writer, runner };
+        duties.start(BackupsAfterChanges(scheduled.clone()));
+        duties.start(scheduled);
     }
     duties.start(BackupSchedule(backups));
 }

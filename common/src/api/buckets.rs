@@ -8,7 +8,7 @@ use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, ServiceName};
 use crate::rights::UserRole;
 use crate::secret::Secret;
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
 
 /// Show the bucket for backups.
 pub const BUCKET: Endpoint<(), NoQuery, (), Json<BucketView>> = Endpoint::get(
@@ -149,6 +149,13 @@ pub struct AdoptRequest {
 }
 
 impl UnknownBackup {
+    /// True unless it is clearly older than a backup of the cluster. An object is written before it is recorded, and its
+    /// time is that of another clock.
+    #[must_use]
+    pub fn may_follow(&self, cluster_backup: Timestamp) -> bool {
+        self.at.after(Span::seconds(60)) > cluster_backup
+    }
+
     /// True for a whole backup of this service. The names of an archive's parts begin with `0-`.
     #[must_use]
     pub fn is_backup_of(&self, workspace: &str, application: &str, service: &ServiceName) -> bool {

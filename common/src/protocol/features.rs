@@ -177,7 +177,10 @@ features! {
         Protection: "protected applications",
         RepositoryWatches: "polling a repository, and waiting for its checks",
     ],
-    6 => [],
+    6 => [
+        IndependentRestores: "restores of missing databases and broken servers, and tests of archives",
+        RecentClusterBackups: "backups of the cluster after each change",
+    ],
 }
 
 impl Feature {

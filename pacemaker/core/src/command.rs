@@ -129,6 +129,7 @@ commands! {
     data::backups::adoption { AdoptBackup }
     data::backups::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
     data::backups::cluster { AcceptRisk, OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
+    data::backups::cluster::recent { RecordRecentBackup }
     data::backups::final_backups { ExpireFinalBackups }
     data::backups::plans { PlanBackups }
     data::backups::replaced { DeleteBackup }

@@ -120,7 +120,7 @@ impl State {
 
     /// The copies of the cluster's state: the live one, and the newest backup that has passed its check.
     pub(crate) fn copies_of_cluster(&self) -> Vec<DataCopy> {
-        let mut backups = self.cluster_backups.kept.iter();
+        let mut backups = self.cluster_backups.all();
         let intact = backups.rfind(|backup| backup.missing == 0 && backup.fault.is_none());
         let backup = intact.map(|backup| DataCopy {
             at: Some(backup.at),

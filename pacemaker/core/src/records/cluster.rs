@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::id::Generation;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +100,9 @@ pub struct ClusterBackups {
     pub failure: Option<(Timestamp, String)>,
     /// The backups, oldest first.
     pub kept: Vec<ClusterBackup>,
+    /// The backups that followed changes since the last of those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent: Option<RecentBackups>,
     /// The time before which the schedule rests, because the cluster was restored and its data may not be back yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<Timestamp>,
@@ -108,6 +112,17 @@ pub struct ClusterBackups {
     /// True if an administrator has accepted that the loss of one machine may cost everything.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_risk_accepted: bool,
+}
+
+/// The backups of a cluster's state and code that follow its changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecentBackups {
+    /// The backups, oldest first.
+    pub kept: Vec<ClusterBackup>,
+    /// The last change that the bucket has.
+    pub saved: Generation,
+    /// Why later changes could not be saved.
+    pub failure: Option<String>,
 }
 
 /// A key that only a passphrase opens.
@@ -138,6 +153,13 @@ pub struct ClusterBackup {
 }
 
 impl ClusterBackups {
+    /// The scheduled and ordered backups, and then the recent ones.
+    pub fn all(&self) -> impl DoubleEndedIterator<Item = &ClusterBackup> {
+        self.kept
+            .iter()
+            .chain(self.recent.iter().flat_map(|recent| &recent.kept))
+    }
+
     /// True if the backup that is due includes the services. Only an order can leave them to its author, and not
     /// after a failure, which it would hide.
     #[must_use]

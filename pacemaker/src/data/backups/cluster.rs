@@ -14,6 +14,7 @@
 
 mod fetch;
 mod read;
+pub(crate) mod recent;
 mod rehearsal;
 mod schedule;
 mod write;

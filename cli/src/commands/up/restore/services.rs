@@ -16,6 +16,7 @@ use crate::commands::service::orders::ServiceRef;
 use crate::commands::service::{describe_restore, follow_order, order_restore};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
+use crate::terminal::output::{ago, local};
 use crate::terminal::suggestion::typed_application;
 
 /// The restores that are followed at once. The cluster decides how many of them run.
@@ -34,13 +35,20 @@ pub(super) async fn restore_missing(
     connection: &Connection,
     backup_time: Timestamp,
 ) -> CommandResult<bool> {
+    connection.inform(&format!(
+        "The code, settings and secrets are from {} ({}).",
+        local(backup_time),
+        ago(backup_time)
+    ));
     let client = &connection.client;
     let found = tokio::try_join!(
         client.applications(None, None),
         client.get(&UNKNOWN, (), &NoQuery {})
     );
     let (applications, mut newer) = found.map_err(connection.failed(ACTION))?;
-    newer.unknown.retain(|backup| backup.at > backup_time);
+    newer
+        .unknown
+        .retain(|backup| backup.may_follow(backup_time));
     for failure in &newer.failures {
         connection.inform(&format!("notice: {failure}"));
     }
@@ -64,6 +72,13 @@ pub(super) async fn restore_missing(
                 "could not restore `{name}`: `pm service show {typed} {name}` says what you can do"
             ),
         });
+        let data = restored.as_ref().and_then(|service| service.ended.as_ref()?.restored);
+        if let Some(data) = data.filter(|data| data.at > backup_time) {
+            connection.inform(&format!(
+                "notice: `{name}` of `{}` is {} newer than its code and secrets: repeat any deployment or setting from after {}",
+                lost.application.name, data.at.since(backup_time).rounded(), local(backup_time)
+            ));
+        }
         Ok::<_, CommandError>(restored.is_some())
     });
     let outcomes: Vec<bool> = restores.buffer_unordered(CONCURRENCY).try_collect().await?;

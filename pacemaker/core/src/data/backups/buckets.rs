@@ -152,7 +152,7 @@ impl State {
     /// The objects that contain backups, each with the number of its bucket.
     #[must_use]
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
-        let cluster_backups = self.cluster_backups.kept.iter();
+        let cluster_backups = self.cluster_backups.all();
         let mut needed: BTreeSet<_> = cluster_backups
             .map(|one| (one.bucket, one.object.as_str()))
             .collect();

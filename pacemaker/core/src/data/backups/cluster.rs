@@ -2,6 +2,8 @@
 //!
 //! Their objects are recorded like those of services, so the leader deletes the ones that are no longer kept.
 
+pub(crate) mod recent;
+
 use common::api::cluster_backups::{BucketAddress, ClusterBackupView, ClusterBackupsView};
 use common::api::data_copies::DataCopy;
 use common::id::ApplicationId;
@@ -195,6 +197,9 @@ impl LogCommand for RecordClusterBackup {
                     fault,
                     ..backup.clone()
                 });
+                if let Some(recent) = backups.recent.as_mut() {
+                    recent.kept.retain(|later| later.at > backup.at);
+                }
                 if backups.kept.len() > CLUSTER_BACKUPS_KEPT {
                     // The last complete one stays.
                     let complete = backups.kept.iter().rposition(|one| one.missing == 0);
@@ -294,7 +299,7 @@ impl State {
     #[must_use]
     pub fn cluster_backups_view(&self) -> ClusterBackupsView {
         let backups = &self.cluster_backups;
-        let views = backups.kept.iter().rev().filter_map(|backup| {
+        let views = backups.all().rev().filter_map(|backup| {
             let bucket = &self.buckets.known.get(&backup.bucket)?.url;
             Some(ClusterBackupView {
                 url: format!("{}/{}", bucket.trim_end_matches('/'), backup.object),
@@ -326,7 +331,9 @@ impl State {
     /// The failure of the last scheduled backup, as a sentence.
     pub(crate) fn problem_of_cluster_backups(&self) -> Option<String> {
         let backups = &self.cluster_backups;
-        let (_, reason) = backups.every.and(backups.failure.as_ref())?;
+        let scheduled = backups.failure.as_ref().map(|(_, reason)| reason);
+        backups.every?;
+        let reason = scheduled.or_else(|| backups.recent.as_ref()?.failure.as_ref())?;
         Some(format!(
             "The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."
         ))

@@ -10,12 +10,12 @@ use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
     AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups,
-    RecordBackup, RecordClusterBackup, RecordRemovedObjects, RejectionCode,
+    RecordBackup, RecordClusterBackup, RecordRecentBackup, RecordRemovedObjects, RejectionCode,
 };
 use pacemaker_core::data::BackupTask;
 
 use super::files::{deploy, record_outcome};
-use crate::world::World;
+use crate::world::{Behaviour, World};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 use pacemaker_core::records::cluster::{ClusterBackup, LockedKey};
 use pacemaker_core::records::settings::Sealed;
@@ -322,4 +322,54 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     }
     let kept = format!("{:?}", world.state.cluster_backups().kept);
     assert_eq!(kept.matches("early-").count(), 1);
+}
+
+/// S2
+#[test]
+fn backups_after_changes_only_replace_each_other() {
+    let mut world = World::new(1, 1);
+    let key = LockedKey {
+        salt: "salt".to_owned(),
+        key: Sealed("00".to_owned()),
+    };
+    let schedule = OrderClusterBackup {
+        with_services: false,
+        key: Some(key),
+        every: Some(Span::seconds(24 * 3600)),
+    };
+    world.apply(&use_bucket("s3://backups", &[])).unwrap();
+    world.apply(&Command::OrderClusterBackup(schedule)).unwrap();
+    let written = |world: &World, object: &str| {
+        Ok(ClusterBackup {
+            bucket: 1,
+            object: object.to_owned(),
+            at: world.now,
+            size: 1,
+            missing: 0,
+            fault: None,
+        })
+    };
+    let daily = RecordClusterBackup {
+        order: world.state.cluster_backups().order,
+        result: written(&world, "daily"),
+    };
+    world.apply(&Command::RecordClusterBackup(daily)).unwrap();
+
+    for object in ["1", "2", "3", "4", "5", "6", "7", "8"] {
+        world
+            .deploy(&super::hello(1), Behaviour::Good, true)
+            .unwrap();
+        super::lost_data::lead_for(&mut world, 10_000);
+        let change = world.state.unsaved_change(world.now).unwrap();
+        let result = written(&world, object);
+        world
+            .apply(&Command::RecordRecentBackup(RecordRecentBackup {
+                change,
+                result,
+            }))
+            .unwrap();
+        assert_eq!(world.state.unsaved_change(world.now), None);
+    }
+
+    assert_eq!(abandoned(&world), ["1", "2", "3", "4", "5", "6"]);
 }

@@ -95,7 +95,7 @@ impl OpenedBackup<'_> {
                 .await;
             later.extend(listed.into_iter().flatten());
         }
-        later.retain(|object| object.at > self.backup.created_at());
+        later.retain(|object| object.may_follow(self.backup.created_at()));
         for application in state
             .applications()
             .values()

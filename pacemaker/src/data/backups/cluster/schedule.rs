@@ -43,6 +43,14 @@ pub(crate) struct ScheduledBackups {
     pub(crate) runner: BackupRunner,
 }
 
+/// What is read again after an upload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BackupCheck {
+    State,
+    /// Also the packages, and the data of the services.
+    Everything,
+}
+
 impl Duty for ScheduledBackups {
     type Key = ();
     type Task = ();
@@ -66,7 +74,10 @@ impl Duty for ScheduledBackups {
             .map(|bucket| self.runner.open(bucket))
             .collect();
         self.back_up_services().await;
-        let result = self.upload().await.map_err(|error| error.to_string());
+        let result = self
+            .upload(BackupCheck::Everything)
+            .await
+            .map_err(|error| error.to_string());
         match &result {
             Ok(backup) => tracing::info!(
                 object = backup.object,
@@ -122,7 +133,7 @@ impl ScheduledBackups {
     }
 
     /// Writes a backup, and checks it.
-    async fn upload(&self) -> io::Result<ClusterBackup> {
+    pub(super) async fn upload(&self, check: BackupCheck) -> io::Result<ClusterBackup> {
         let target = self.writer.replica.read(|state| {
             let key = state.cluster_backups().key.clone()?;
             let shares_packages = state.supports(Feature::CompleteClusterBackups);
@@ -167,7 +178,7 @@ impl ScheduledBackups {
             }
         };
         let missing = backup.missing_packages();
-        let checked = if shares_packages {
+        let checked = if shares_packages && check == BackupCheck::Everything {
             self.check(&store, &mut backup).await
         } else {
             Ok(())

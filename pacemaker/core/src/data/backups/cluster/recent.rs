@@ -1,0 +1,104 @@
+//! Backups of the cluster that follow each change, so that restored data meets the code and secrets of its own time.
+//!
+//! They back up no services, and only replace each other.
+
+use common::id::Generation;
+use common::protocol::Feature;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::INTERVAL_MIN;
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::backups::BackupLocation;
+use crate::records::cluster::ClusterBackup;
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// The backups that are kept: a rehearsal may still be reading the one before the newest.
+const KEPT: usize = 2;
+
+/// Records the result of a backup after a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordRecentBackup {
+    /// The last change before the attempt began.
+    pub change: Generation,
+    /// The backup, or why there is none.
+    pub result: Result<ClusterBackup, String>,
+}
+
+impl LogCommand for RecordRecentBackup {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::RecentClusterBackups)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let is_new = self.result.as_ref().is_ok_and(|backup| {
+            change.state.record_object(&BackupLocation::Bucket {
+                number: backup.bucket,
+                key: backup.object.clone(),
+            })
+        });
+        let backups = &mut change.state.cluster_backups;
+        let recent = backups.recent.get_or_insert_default();
+        recent.failure = self
+            .result
+            .as_ref()
+            .err()
+            .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+        if is_new && let Ok(backup) = &self.result {
+            recent.failure = (backup.missing > 0).then(|| {
+                format!(
+                    "it lacks {} packages that no pacemaker could provide",
+                    backup.missing
+                )
+            });
+            recent.saved = recent.saved.max(self.change);
+            if backups
+                .kept
+                .last()
+                .is_none_or(|scheduled| scheduled.at < backup.at)
+            {
+                recent.kept.push(backup.clone());
+            }
+            recent.kept.drain(..recent.kept.len().saturating_sub(KEPT));
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The last change, if the cluster has scheduled backups and its bucket lacks that change.
+    ///
+    /// Whatever users change is in the audit log, and whatever takes effect later is a step of a job.
+    #[must_use]
+    pub fn unsaved_change(&self, now: Timestamp) -> Option<Generation> {
+        let backups = &self.cluster_backups;
+        let (_, last) = backups.every.zip(backups.kept.last())?;
+        // A restored cluster waits for its first backup, which follows when its data is back.
+        let is_restoring = backups
+            .paused_until
+            .is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
+        if is_restoring
+            || self.buckets.current != Some(last.bucket)
+            || !self.supports(Feature::RecentClusterBackups)
+        {
+            return None;
+        }
+        let jobs = self.jobs.values().map(|record| record.generation);
+        let change = jobs
+            .chain(self.changes.back().map(|change| change.index))
+            .max()?;
+        backups
+            .recent
+            .as_ref()
+            .is_none_or(|recent| recent.saved < change)
+            .then_some(change)
+    }
+}

@@ -1,0 +1,66 @@
+//! The leader's duty to put the cluster's state and new code into the bucket after each change.
+
+use std::time::Duration;
+
+use node::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordRecentBackup};
+
+use super::schedule::{BackupCheck, ScheduledBackups};
+use crate::data::TRIES;
+use crate::duties::runner::{AttemptOutcome, Duty};
+
+/// The wait before each attempt, so that a deployment causes one or two backups, and not one for each step.
+const DELAY: Duration = Duration::from_secs(15);
+/// The most traffic on average. It only matters if the key may not list the bucket, because each backup then has all code.
+const BYTES_PER_SECOND: u64 = 1 << 20;
+
+/// Makes these backups, even while a scheduled one is waiting for its services.
+#[derive(Clone, Debug)]
+pub(crate) struct BackupsAfterChanges(pub(crate) ScheduledBackups);
+
+impl Duty for BackupsAfterChanges {
+    type Key = ();
+    /// The number of failures.
+    type Task = u32;
+
+    const POLL_DELAY: Duration = Duration::from_secs(1);
+
+    fn due(&mut self, state: &State) -> Vec<((), u32)> {
+        Vec::from_iter(state.unsaved_change(wall_clock()).map(|_| ((), 0)))
+    }
+
+    async fn attempt(&self, failures: &mut u32) -> AttemptOutcome {
+        host::delay(DELAY).await;
+        let runner = &self.0.runner;
+        let Some(change) = runner
+            .context
+            .read(|state| state.unsaved_change(wall_clock()))
+        else {
+            return AttemptOutcome::Done;
+        };
+        let record = |result| {
+            runner.note(Command::RecordRecentBackup(RecordRecentBackup {
+                change,
+                result,
+            }))
+        };
+        match self.0.upload(BackupCheck::State).await {
+            Ok(backup) => {
+                let rest = Duration::from_secs(backup.size / BYTES_PER_SECOND);
+                record(Ok(backup)).await;
+                runner.clone().sweep().await;
+                host::delay(rest).await;
+                AttemptOutcome::Done
+            }
+            Err(error) => {
+                *failures = failures.saturating_add(1);
+                if *failures == TRIES {
+                    tracing::warn!(%error, "could not back up the changes of the cluster: trying again");
+                    record(Err(error.to_string())).await;
+                }
+                AttemptOutcome::RetryAfter(DELAY)
+            }
+        }
+    }
+}
