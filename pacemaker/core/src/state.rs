@@ -184,6 +184,9 @@ pub struct State {
     /// The approvers of protected applications, and the requests that wait for them.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub(crate) approvals: Approvals,
+    /// True if a node was removed while the cluster had enough pacemakers to survive the loss of one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_redundant: bool,
 }
 
 impl State {

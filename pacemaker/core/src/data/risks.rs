@@ -118,6 +118,22 @@ impl State {
         })
     }
 
+    /// True with three pacemakers. While a single one is moved or restored, there are two.
+    pub(crate) fn has_redundant_pacemakers(&self) -> bool {
+        self.nodes
+            .values()
+            .filter(|node| node.has_role(Role::Pacemaker))
+            .count()
+            >= 3
+    }
+
+    /// True if a single voter is worth a warning, because the cluster once had more and the risk is not accepted.
+    #[must_use]
+    pub fn expects_redundancy(&self) -> bool {
+        (self.was_redundant || self.has_redundant_pacemakers())
+            && !self.cluster_backups.is_risk_accepted
+    }
+
     /// The node that has the only live copy of the cluster's state.
     fn only_node_of_state(&self) -> Option<NodeId> {
         match self.copies_of_cluster().first()?.nodes[..] {

@@ -100,6 +100,9 @@ impl LogCommand for RemoveNode {
         if change.state.supports(Feature::LostData) && !self.loses_data {
             change.state.check_only_copies(id)?;
         }
+        if change.state.supports(Feature::RecentClusterBackups) {
+            change.state.was_redundant |= change.state.has_redundant_pacemakers();
+        }
         change.remove_from_pairs(id);
         change.remove_from_file_standbys(id);
         change.cancel_orders_on(id);

@@ -118,8 +118,10 @@ impl Members {
             checks: &checks,
         };
         let mut all = problems(&group, &findings, &statuses, wall_clock());
-        // With one former member, the cluster has moved to another machine; with more, it has lost its redundancy.
-        if group.voters().len() == 1 && removed.len() > 1 {
+        if group.voters().len() == 1
+            && removed.len() > 1
+            && self.replica.read(State::expects_redundancy)
+        {
             all.push(MachineProblem::general("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`."));
         }
         all.extend(self.other_problems(&findings, &statuses));
