@@ -5,7 +5,8 @@
 //! pm service client backup ──► a heart ──► a package on a majority ──► NoteBackup
 //! ```
 //! What a client cannot read or write, because it has no more rights than the application, is copied here
-//! (`services::Transfer`): all of a Redis, and the procedures of a MySQL.
+//! (`services::Transfer`): all of a Redis, and the procedures of a MySQL. A managed PostgreSQL is read by its
+//! administrator, in the sandbox of its server.
 //!
 //! The client runs in a sandbox of the application, where it finds the service as the application does. If a leader
 //! dies before it has recorded a result, the next one starts again: half a backup is never used, and restoring twice
@@ -13,8 +14,10 @@
 
 mod archives;
 pub(crate) mod backups;
+mod broken_servers;
 pub(crate) mod bucket;
 mod client;
+mod database_checks;
 mod file_stream;
 mod gzip;
 mod moves;
@@ -46,7 +49,7 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::leader::Leader;
 use crate::nodes::one_off::OneOffs;
 use crate::services::Transfer;
-use crate::storage::blobs::Packages;
+use crate::storage::blobs::{JobLogs, Packages};
 
 pub(crate) use self::archives::Archiver;
 pub(crate) use self::archives::recovery::Recoveries;
@@ -54,6 +57,7 @@ pub(crate) use self::backups::storage::read;
 pub(crate) use self::backups::test_restore::TestRestores;
 pub(crate) use self::backups::upkeep::{BackupSchedule, Discards};
 use self::client::output;
+pub(crate) use self::database_checks::DatabaseChecks;
 use self::gzip::compress;
 pub(crate) use self::moves::drains::DataDrains;
 pub(crate) use self::standbys::{FileStandbys, Rescues};
@@ -73,6 +77,7 @@ pub(crate) struct BackupRunner {
     pub(crate) context: ClusterContext,
     pub(crate) one_offs: OneOffs,
     pub(crate) packages: Packages,
+    pub(crate) logs: JobLogs,
     pub(crate) permits: Arc<BackupPermits>,
 }
 
@@ -199,6 +204,27 @@ impl BackupRunner {
         self.context.read(State::protocol).supports(feature)
     }
 
+    /// False while a heart of an earlier release might get a task.
+    async fn hearts_support(&self, feature: Feature) -> bool {
+        let reports = self.leader.local_reports().await;
+        reports.is_ok_and(|reports| {
+            reports
+                .hearts
+                .values()
+                .all(|heart| heart.report.protocol.supports(feature))
+        })
+    }
+
+    /// Adds a line to the log of an order's job.
+    async fn log(&self, due: &DueBackup, line: &str) {
+        let job = |state: &State| {
+            state.job_of_order(due.application, &due.service, Some(due.order.order))
+        };
+        if let Some(job) = self.context.read(job) {
+            self.logs.add_line(job, &format!("{line}\n")).await;
+        }
+    }
+
     /// Proposes a command without which the work cannot continue.
     async fn propose(&self, command: Command) -> io::Result<()> {
         let applied = self
@@ -219,6 +245,7 @@ impl BackupRunner {
                 backups, restores, ..
             },
         ) = (&attempt.0.order, &*self.permits);
+        self.empty_broken_server(attempt.0).await?;
         self.ready(attempt.0).await?;
         if let Some(moves) = order.moves {
             with_permit(restores, Box::pin(self.move_files(attempt, moves))).await
@@ -257,7 +284,7 @@ impl BackupRunner {
         };
         let (report, mut consistency) = oneshot::channel();
         if transfer.has_client() {
-            let client = self.client(attempt, &["backup"], stream::empty()).await?;
+            let client = self.backup_client(attempt, &transfer).await?;
             // Only the client of a directory has a report.
             let on_end = |line: &str| {
                 report

@@ -236,6 +236,7 @@ impl Api {
     /// Reads and stores the backups of services.
     pub(crate) fn backups(&self) -> BackupRunner {
         BackupRunner {
+            logs: self.job_logs.clone(),
             proposer: self.proposer.clone(),
             leader: self.leader.clone(),
             context: self.context.clone(),

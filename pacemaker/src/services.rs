@@ -139,6 +139,21 @@ trait Provider: Sync {
     /// previous version still uses them, and there may be a rollback to it.
     async fn create(&self, request: ServiceRequest) -> CreateResult;
 
+    /// Lets the application log in with its password again, without creating or changing any data.
+    async fn admit(&self, _: ServiceRequest) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// False if the server works, but lacks the database.
+    async fn has_database(&self, _: ServiceRequest) -> io::Result<bool> {
+        Ok(true)
+    }
+
+    /// True if a long statement is running, and the server would not notice that its client is gone.
+    async fn has_unwatched_statement(&self, _: ServiceRequest) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Invalidates all passwords of a service except the one in the request.
     async fn retire(&self, _: ServiceRequest) -> io::Result<()> {
         Ok(())
@@ -177,8 +192,8 @@ trait Provider: Sync {
     }
 
     /// Creates an empty database next to the live one, for data with this number; none if that was already loaded
-    /// completely.
-    async fn prepare(&self, _: ServiceRequest, _: u64) -> io::Result<Option<String>> {
+    /// completely. The text is the beginning of the dump.
+    async fn prepare(&self, _: ServiceRequest, _: u64, _: &str) -> io::Result<Option<String>> {
         Ok(None)
     }
 

@@ -31,7 +31,7 @@ use crate::crash_point::Crash;
 use crate::data::backups::cluster::ScheduledBackups;
 use crate::data::backups::cluster::recent::BackupsAfterChanges;
 use crate::data::{
-    Archiver, BackupSchedule, DataDrains, Discards, FileStandbys, JobProgress,
+    Archiver, BackupSchedule, DataDrains, DatabaseChecks, Discards, FileStandbys, JobProgress,
     OldDataDeletions, Recoveries, Rescues, TestRestores, Upgrades,
 };
 use crate::duties::address_records::AddressRecordDuty;
@@ -331,6 +331,7 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(Archiver::new(&backups));
     duties.start(Recoveries(backups.clone()));
     duties.start(Discards(backups.clone()));
+    duties.start(DatabaseChecks(backups.clone()));
     duties.start(TestRestores(backups.clone()));
     if let Some(writer) = api.backup_writer() {
         let runner = backups.clone();

@@ -136,7 +136,7 @@ fn stopped(view: &ApplicationView) -> Option<&'static str> {
     })
 }
 
-/// A line for each service whose data was lost with a removed machine.
+/// A line for each service whose data was dropped, or lost with a removed machine.
 fn missing_data(view: &ApplicationView) -> String {
     let lines = view.services.iter().filter_map(|service| {
         let reason = printable(service.missing.as_ref()?);

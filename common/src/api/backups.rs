@@ -137,7 +137,7 @@ pub enum TestDepth {
 /// The result of restoring a backup into an empty place, which was then removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TestRestore {
-    /// The number of the backup.
+    /// The number of the backup, or 0 for the archive.
     pub backup: u64,
     /// The part that was restored.
     pub depth: TestDepth,
@@ -154,6 +154,12 @@ pub struct TestRestore {
 }
 
 impl TestRestore {
+    /// True if the archive was recovered, instead of a backup.
+    #[must_use]
+    pub const fn is_of_archive(&self) -> bool {
+        self.backup == 0
+    }
+
     /// The result as a sentence without a period: `test restore succeeded 6 hours ago, in 41 s (backup 3: 2 files)`.
     #[must_use]
     pub fn describe(&self, now: Timestamp) -> String {
@@ -161,13 +167,18 @@ impl TestRestore {
             TestDepth::Schema => "test restore of the schema",
             TestDepth::Full => "test restore",
         };
-        let (ago, backup) = (now.since(self.at).rounded(), self.backup);
+        let ago = now.since(self.at).rounded();
+        let source = if self.is_of_archive() {
+            "the archive".to_owned()
+        } else {
+            format!("backup {}", self.backup)
+        };
         if let Some(reason) = &self.failure {
-            return format!("{what} failed {ago} ago (backup {backup}): {reason}");
+            return format!("{what} failed {ago} ago ({source}): {reason}");
         }
         let contents = self.contents.as_ref().map(|text| format!(": {text}"));
         format!(
-            "{what} succeeded {ago} ago, in {}s (backup {backup}{})",
+            "{what} succeeded {ago} ago, in {}s ({source}{})",
             self.took.0.div_ceil(1_000),
             contents.unwrap_or_default()
         )

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::backups::TestRestore;
 use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, JobId, ServiceName};
 use crate::rights::UserRole;
@@ -56,13 +57,21 @@ pub struct ArchiveView {
     /// The job of the recovery that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
+    /// The last test, which recovered the end of the archive into an empty database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tested: Option<TestRestore>,
 }
 
 impl ArchiveView {
     /// True if the present moment can be recovered later.
     #[must_use]
     pub fn reaches_now(&self) -> bool {
-        self.failure.is_none() && self.windows.last().is_some_and(|window| window.is_open)
+        self.failure.is_none()
+            && self
+                .tested
+                .as_ref()
+                .is_none_or(|test| test.failure.is_none())
+            && self.windows.last().is_some_and(|window| window.is_open)
     }
 }
 

@@ -138,6 +138,8 @@ commands! {
     data::backups::test_restores { #[serde(rename = "NoteTestRestore")] RecordTestRestore }
     data::backups::uploads { AddUpload }
     data::moves { MoveFiles }
+    data::restores::broken_servers { EmptyServer }
+    data::restores::dropped { RecordDropped }
     data::restores::side_copies { CopyBackup }
     data::restores::switching { #[serde(rename = "NoteLoaded")] RecordLoaded }
     data::restores::transfer { #[serde(rename = "NoteTransfer")] RecordTransfer }

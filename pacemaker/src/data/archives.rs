@@ -155,7 +155,8 @@ impl Archiver {
         runner.write_index(key, &mut task.indexed).await?;
         let now = runner.context.replica.now();
         let failed = task.base_failure.as_ref();
-        if !runner.archive(key).needs_base(now) {
+        // A chain without the database would only hide those that have it.
+        if !runner.archive(key).needs_base(now) || !reader.has_database().await? {
             task.base_failure = None;
         } else if failed.is_none_or(|(_, next)| *next <= Instant::now())
             && let Ok(_permit) = self.bases.try_acquire()

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::api::runs::RunEnd;
 use common::application::image::VOLUMES;
 use common::id::ApplicationId;
+use common::protocol::Feature;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::OrderRecovery;
@@ -15,9 +16,11 @@ use pacemaker_core::data::DueBackup;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
+use super::gzip::peek_dump;
 use super::{Attempt, BackupRunner};
+use crate::nodes::one_off::OneOffError;
 use crate::nodes::task::{ClientRequest, LOST, RunningTask, TaskEvent, append_tail};
-use crate::services::Content;
+use crate::services::{Content, Transfer};
 
 impl BackupRunner {
     /// Starts a task of the client.
@@ -50,9 +53,54 @@ impl BackupRunner {
             args.collect(),
             input,
         );
-        started
+        started.await.map_err(not_started)
+    }
+
+    /// Starts `pm server` in the sandbox of a managed server.
+    pub(super) async fn server_command(
+        &self,
+        server: ApplicationId,
+        words: &[&str],
+    ) -> io::Result<RunningTask> {
+        let request = ClientRequest {
+            application: server,
+            purpose: ClientPurpose::Files,
+        };
+        let args = ["server"]
+            .iter()
+            .chain(words)
+            .map(ToString::to_string)
+            .collect();
+        let started = self
+            .one_offs
+            .run_client(request, &mut Vec::new(), args, stream::empty())
+            .await;
+        started.map_err(not_started)
+    }
+
+    /// Starts the task that writes a backup.
+    pub(super) async fn backup_client(
+        &self,
+        (due, tried): Attempt<'_>,
+        transfer: &Transfer,
+    ) -> io::Result<RunningTask> {
+        let server = self
+            .context
+            .read(|state| state.postgres_server(due.application, &due.service));
+        if let Some(server) = server
+            && self.hearts_support(Feature::IndependentRestores).await
+        {
+            let [host, port, database] = transfer.address()?;
+            return self
+                .server_command(server, &["dump", &host, &port, &database])
+                .await;
+        }
+        // On an offered server, its administrator may have locked the account on purpose.
+        if transfer.is_managed() {
+            transfer.admit().await?;
+        }
+        self.client((due, tried), &["backup"], stream::empty())
             .await
-            .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
     }
 
     /// The server whose volume has the data of an order, if it runs from an image.
@@ -68,8 +116,13 @@ impl BackupRunner {
         args: &[&str],
         input: Content,
     ) -> io::Result<Vec<u8>> {
+        let due = attempt.0;
         let outcome = self.client(attempt, args, input).await?.finish().await;
-        result(&outcome.end, &outcome.errors).map(|()| outcome.output)
+        result(&outcome.end, &outcome.errors)?;
+        for notice in String::from_utf8_lossy(&outcome.errors).lines() {
+            self.log(due, notice).await;
+        }
+        Ok(outcome.output)
     }
 
     /// Lets the client read a backup.
@@ -79,6 +132,17 @@ impl BackupRunner {
         args: &[&str],
         backup: &Backup,
     ) -> io::Result<Vec<u8>> {
+        self.feed(attempt, args, self.read(backup).await?).await
+    }
+
+    /// Opens a backup or the archive, and creates a database for it next to the live one. None if the data of this order
+    /// is already live.
+    pub(super) async fn prepare_database(
+        &self,
+        attempt: &Attempt<'_>,
+        transfer: &Transfer,
+        backup: &Backup,
+    ) -> io::Result<Option<(String, Content)>> {
         let (due, failures) = (attempt.0, attempt.1.len());
         let bytes = if backup.place == BackupLocation::Archive {
             self.replay(
@@ -93,10 +157,28 @@ impl BackupRunner {
         } else {
             self.read(backup).await?
         };
+        let (head, bytes) = peek_dump(bytes).await;
+        let database = transfer.prepare(due.order.order, &head).await?;
+        Ok(database.map(|database| (database, bytes)))
+    }
+
+    /// Lets the client read the bytes of a backup.
+    pub(super) async fn feed(
+        &self,
+        attempt: Attempt<'_>,
+        args: &[&str],
+        bytes: Content,
+    ) -> io::Result<Vec<u8>> {
         let source = InputFailure::default();
         let outcome = self.run_task(attempt, args, source.watch(bytes)).await;
         source.explain("the backup", outcome)
     }
+}
+
+/// The error of a task that no node has accepted.
+#[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
+pub(super) fn not_started(error: OneOffError) -> io::Error {
+    io::Error::new(io::ErrorKind::NotConnected, error.to_string())
 }
 
 /// The error of a task's input. The task itself only notices that its input ends early.
@@ -156,7 +238,10 @@ pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
     if end.code == Some(0) {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(output).trim().to_owned();
+    // Summaries show only the first line, so that must have the cause.
+    let text = String::from_utf8_lossy(output)
+        .trim()
+        .replace("error: could not use the service\n  why: ", "");
     let reason = match (&end.message, text.is_empty()) {
         (Some(message), _) => message.clone(),
         (None, false) => text,

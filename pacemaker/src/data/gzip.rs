@@ -1,12 +1,13 @@
 //! Compresses backups, and finds their unpacked size without unpacking them: the last four bytes of a gzip file have the
 //! size modulo 4 GB.
 
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use flate2::Compression;
+use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -14,6 +15,32 @@ use crate::services::Content;
 
 /// The first bytes of gzip files.
 const MAGIC: &[u8] = &[0x1f, 0x8b];
+/// The part of a dump that names its extensions, compressed and as text. They follow one line for each of its objects.
+const HEAD_BYTES: (usize, u64) = (1 << 20, 8 << 20);
+
+/// The beginning of a compressed dump, up to its first rows, and the whole stream again. Its reader reports any damage.
+pub(super) async fn peek_dump(content: Content) -> (String, Content) {
+    let (mut content, mut packed, mut chunks) = (content.fuse(), Vec::new(), Vec::new());
+    while packed.len() < HEAD_BYTES.0
+        && chunks.last().is_none_or(io::Result::is_ok)
+        && let Some(chunk) = content.next().await
+    {
+        packed.extend_from_slice(chunk.as_deref().unwrap_or_default());
+        chunks.push(chunk);
+    }
+    let mut text = Vec::new();
+    // This fails where the part ends.
+    MultiGzDecoder::new(&packed[..])
+        .take(HEAD_BYTES.1)
+        .read_to_end(&mut text)
+        .unwrap_or_default();
+    let head = String::from_utf8_lossy(&text)
+        .split("\nCOPY ")
+        .next()
+        .unwrap_or_default()
+        .to_owned();
+    (head, stream::iter(chunks).chain(content).boxed())
+}
 
 /// Compresses a stream.
 pub(crate) fn compress(content: Content) -> Content {

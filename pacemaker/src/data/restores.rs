@@ -43,9 +43,8 @@ impl BackupRunner {
         let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.supports(Feature::ReplacedData);
-        let is_lost = |state: &State| state.is_lost(due.application, &due.service);
-        if !transfer.is_directory() && !self.is_loaded(due) && self.context.read(is_lost) {
-            transfer.create().await?;
+        if backup.is_some() && !self.is_loaded(due) {
+            transfer.admit().await?;
         }
         if let Some(backup) = backup.filter(|_| !keeps_replaced && transfer.has_client()) {
             self.feed_backup((due, tried), &["restore"], backup).await?;
@@ -128,13 +127,15 @@ impl BackupRunner {
         if self.is_loaded(attempt.0) {
             return Ok(());
         }
-        let Some(database) = transfer.prepare(number).await? else {
+        let Some((database, bytes)) = self.prepare_database(&attempt, transfer, backup).await?
+        else {
             return Ok(());
         };
         self.check_capacity(&attempt, backup, RestoreResource::Disk)
             .await?;
-        let args = ["restore", "--database", &database];
-        self.feed_backup(attempt, &args, backup).await.map(|_| ())
+        self.feed(attempt, &["restore", "--database", &database], bytes)
+            .await
+            .map(|_| ())
     }
 
     /// The client inside the application unpacks the files and swaps them. It prints the size of the replaced files

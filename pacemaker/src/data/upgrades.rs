@@ -7,17 +7,14 @@ use std::io;
 use std::time::Duration;
 
 use common::id::ApplicationId;
-use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordOldDataDeleted, RecordUpgrade};
 use pacemaker_core::data::UpgradeOutcome;
-use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::upgrades::{MajorVersions, Upgrade, UpgradeStep};
 
 use super::{BackupRunner, DELAY, TRIES};
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::nodes::task::ClientRequest;
 use crate::services;
 
 /// The exit code of a task that has failed, as opposed to one that was killed.
@@ -179,19 +176,13 @@ impl BackupRunner {
         task: &str,
         numbers: &[u64],
     ) -> io::Result<String> {
-        let args = ["server", "task", task].map(str::to_owned).into_iter();
-        let args = args.chain(numbers.iter().map(u64::to_string)).collect();
-        let mut tried = Vec::new();
-        let started = self.one_offs.run_client(
-            ClientRequest {
-                application: server,
-                purpose: ClientPurpose::Files,
-            },
-            &mut tried,
-            args,
-            stream::empty(),
+        let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
+        let words = Vec::from_iter(
+            ["task", task]
+                .into_iter()
+                .chain(numbers.iter().map(String::as_str)),
         );
-        let outcome = started.await.map_err(io::Error::other)?.finish().await;
+        let outcome = self.server_command(server, &words).await?.finish().await;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match (outcome.end.code, outcome.end.message) {
             (Some(0), _) => Ok(text(&outcome.output)),

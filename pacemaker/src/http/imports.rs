@@ -43,7 +43,7 @@ async fn start(
     )
     .await?;
     let number = api.replica.now().0;
-    let database = transfer.prepare(number).await;
+    let database = transfer.prepare(number, "").await;
     let database = database.map_err(|error| copy_failed(&service, &error))?;
     let database = database.ok_or_else(|| {
         let reason = io::Error::other("another import started at the same moment: try again");

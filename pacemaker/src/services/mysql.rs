@@ -29,23 +29,38 @@ impl Provider for Mysql {
     async fn create(&self, request: ServiceRequest) -> CreateResult {
         let account = Account::for_request(&request)?;
         let (name, login) = (&account.name, &account.login);
-        let password = account.password.reveal();
-        let pattern = pattern(name);
-        run(
-                connect(&request).await?,
-                [
-                    format!("CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb4"),
-                    format!("CREATE USER IF NOT EXISTS '{login}'@'%' IDENTIFIED BY '{password}'"),
-                    format!(
-                        "ALTER USER '{login}'@'%' IDENTIFIED BY '{password}' WITH MAX_USER_CONNECTIONS {} ACCOUNT UNLOCK",
-                        // 0 means that there is no limit.
-                        account.connections.unwrap_or_default()
-                    ),
-                    format!("GRANT ALL PRIVILEGES ON `{pattern}`.* TO '{login}'@'%'"),
-                ],
-            )
-            .await?;
+        let grant = format!(
+            "GRANT ALL PRIVILEGES ON `{}`.* TO '{login}'@'%'",
+            pattern(name)
+        );
+        let statements = admission(&account)
+            .into_iter()
+            .chain([creation(name), grant]);
+        run(connect(&request).await?, statements).await?;
         Ok(account.credentials("mysql", "mysql"))
+    }
+
+    async fn admit(&self, request: ServiceRequest) -> io::Result<()> {
+        let account = Account::for_request(&request)?;
+        run(connect(&request).await?, admission(&account)).await
+    }
+
+    async fn has_database(&self, request: ServiceRequest) -> io::Result<bool> {
+        let mut connection = connect(&request).await?;
+        let databases = beside::databases(&mut connection).await?;
+        connection.disconnect().await.map_err(io_error)?;
+        if request.is_managed && !databases.iter().any(|name| name == "mysql") {
+            return Err(io::Error::other("the server's files are gone"));
+        }
+        Ok(databases.contains(&Account::for_request(&request)?.name))
+    }
+
+    async fn has_unwatched_statement(&self, request: ServiceRequest) -> io::Result<bool> {
+        let query = "SELECT 1 FROM information_schema.processlist WHERE command IN ('Query', 'Execute') AND time >= 1";
+        let mut connection = connect(&request).await?;
+        let found: Option<u8> = connection.query_first(query).await.map_err(io_error)?;
+        connection.disconnect().await.map_err(io_error)?;
+        Ok(found.is_some())
     }
 
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
@@ -102,7 +117,12 @@ impl Provider for Mysql {
         Ok(is_unused == Some(true))
     }
 
-    async fn prepare(&self, request: ServiceRequest, number: u64) -> io::Result<Option<String>> {
+    async fn prepare(
+        &self,
+        request: ServiceRequest,
+        number: u64,
+        _: &str,
+    ) -> io::Result<Option<String>> {
         beside::prepare(&request, number).await
     }
 
@@ -160,6 +180,26 @@ async fn connect(request: &ServiceRequest) -> io::Result<Conn> {
     await_greeting(offer, Conn::new(options))
         .await?
         .map_err(unreachable)
+}
+
+/// The statement that creates a database, unless it exists.
+fn creation(name: &str) -> String {
+    format!("CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb4")
+}
+
+/// The statements that create or repair an application's login.
+fn admission(account: &Account) -> [String; 2] {
+    let user = format!(
+        "'{}'@'%' IDENTIFIED BY '{}'",
+        account.login,
+        account.password.reveal()
+    );
+    // 0 means that there is no limit.
+    let limit = account.connections.unwrap_or_default();
+    [
+        format!("CREATE USER IF NOT EXISTS {user}"),
+        format!("ALTER USER {user} WITH MAX_USER_CONNECTIONS {limit} ACCOUNT UNLOCK"),
+    ]
 }
 
 /// Names and passwords only contain letters, digits and harmless signs, so they can be part of a statement.

@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use common::api::standby::DatabaseActivity;
 use common::manifest::service;
 use postgres_protocol::password::scram_sha_256;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls};
 
 use super::account::Account;
@@ -31,11 +32,33 @@ impl Provider for Postgres {
     async fn create(&self, request: ServiceRequest) -> CreateResult {
         let account = Account::for_request(&request)?;
         let client = connect(&request).await?;
-        make(&client, &account)
+        admit(&client, &account)
             .await
             .map_err(|error| io_error(&error))?;
+        let is_new = ensure_database(&client, &account.name)
+            .await
+            .map_err(|error| io_error(&error))?;
+        if is_new && request.is_managed {
+            let marker = format!("SELECT {}", wal::marker(&account.name));
+            client
+                .batch_execute(&marker)
+                .await
+                .map_err(|error| io_error(&error))?;
+        }
         extensions::create(&request, &account.name).await?;
         Ok(account.credentials("pgsql", "postgres"))
+    }
+
+    async fn admit(&self, request: ServiceRequest) -> io::Result<()> {
+        let account = Account::for_request(&request)?;
+        admit(&connect(&request).await?, &account)
+            .await
+            .map_err(|error| io_error(&error))
+    }
+
+    async fn has_database(&self, request: ServiceRequest) -> io::Result<bool> {
+        let Account { name, .. } = Account::for_request(&request)?;
+        has_database(&connect(&request).await?, &name).await
     }
 
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
@@ -88,8 +111,13 @@ impl Provider for Postgres {
         activity::read(&request).await
     }
 
-    async fn prepare(&self, request: ServiceRequest, number: u64) -> io::Result<Option<String>> {
-        beside::prepare(&request, number).await
+    async fn prepare(
+        &self,
+        request: ServiceRequest,
+        number: u64,
+        head: &str,
+    ) -> io::Result<Option<String>> {
+        beside::prepare(&request, number, head).await
     }
 
     async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
@@ -135,7 +163,19 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
         .options("-c search_path=pg_catalog")
         .application_name("paasmaker");
     let connected = await_greeting(offer, config.connect(NoTls)).await?;
-    let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(&error));
+    let unreachable = |error: tokio_postgres::Error| {
+        // A server that is recovering or full only needs time.
+        let is_busy = matches!(
+            error.code(),
+            Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS)
+        );
+        let kind = if is_busy {
+            io::ErrorKind::TimedOut
+        } else {
+            io::ErrorKind::NotConnected
+        };
+        io::Error::new(kind, io_error(&error))
+    };
     let (client, connection) = connected.map_err(unreachable)?;
     // This task ends when the client is dropped.
     host::spawn(async move {
@@ -146,8 +186,10 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
     Ok(client)
 }
 
+/// Creates or repairs the roles of an application.
+///
 /// Names and passwords only contain letters, digits and harmless signs, so they can be part of a statement.
-async fn make(client: &Client, account: &Account) -> Result<(), tokio_postgres::Error> {
+async fn admit(client: &Client, account: &Account) -> Result<(), tokio_postgres::Error> {
     let Account {
         name,
         login,
@@ -184,24 +226,49 @@ async fn make(client: &Client, account: &Account) -> Result<(), tokio_postgres::
             format!("{verb} ROLE \"{name}\" LOGIN PASSWORD '{password}' CONNECTION LIMIT {limit}");
         client.batch_execute(&statement).await?;
     }
+    // Otherwise, the statement of a killed process keeps its locks, and commits later. Not every server can do this.
+    client
+        .batch_execute(&format!(
+            "DO $$ BEGIN ALTER ROLE \"{login}\" SET client_connection_check_interval = '1s'; \
+         EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL; END $$"
+        ))
+        .await
+}
+
+/// False also if a drop was interrupted, which leaves a limit of -2.
+async fn has_database(client: &Client, name: &str) -> io::Result<bool> {
+    let usable = "SELECT FROM pg_database WHERE datname = $1 AND datconnlimit <> -2";
+    let row = client.query_opt(usable, &[&name]).await;
+    Ok(row.map_err(|error| io_error(&error))?.is_some())
+}
+
+/// Creates the live database unless it exists. Returns true if it is new.
+async fn ensure_database(client: &Client, name: &str) -> Result<bool, tokio_postgres::Error> {
     let known = "SELECT 1 FROM pg_database WHERE datname = $1";
-    if client.query_opt(known, &[name]).await?.is_none() {
-        // An account that is not a superuser can only give away what it could have itself.
-        let grant = format!("GRANT \"{name}\" TO CURRENT_USER");
-        client.batch_execute(&grant).await?;
-        return create_database(client, name, name).await;
+    if client.query_opt(known, &[&name]).await?.is_some() {
+        return revoke_public(client, name).await.map(|()| false);
     }
-    revoke_public(client, name).await
+    join_role(client, name).await?;
+    create_database(client, name, &format!("OWNER \"{name}\""))
+        .await
+        .map(|()| true)
+}
+
+/// An account that is not a superuser can only give away what it could have itself.
+async fn join_role(client: &Client, role: &str) -> Result<(), tokio_postgres::Error> {
+    client
+        .batch_execute(&format!("GRANT \"{role}\" TO CURRENT_USER"))
+        .await
 }
 
 async fn create_database(
     client: &Client,
     name: &str,
-    owner: &str,
+    options: &str,
 ) -> Result<(), tokio_postgres::Error> {
     let create = format!(
         // The default template may have been changed.
-        "CREATE DATABASE \"{name}\" OWNER \"{owner}\" TEMPLATE template0 ENCODING 'UTF8'"
+        "CREATE DATABASE \"{name}\" {options} TEMPLATE template0 ENCODING 'UTF8'"
     );
     client.batch_execute(&create).await?;
     revoke_public(client, name).await
@@ -213,7 +280,7 @@ async fn revoke_public(client: &Client, name: &str) -> Result<(), tokio_postgres
 }
 
 async fn size(client: &Client, database: &str) -> io::Result<Option<u64>> {
-    let query = "SELECT pg_database_size(datname) FROM pg_database WHERE datname = $1";
+    let query = "SELECT coalesce(pg_database_size(datname), 0) FROM pg_database WHERE datname = $1";
     let row = client.query_opt(query, &[&database]).await;
     let row = row.map_err(|error| io_error(&error))?;
     Ok(row.and_then(|row| u64::try_from(row.get::<_, i64>(0)).ok()))

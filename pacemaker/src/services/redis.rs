@@ -58,6 +58,10 @@ impl Provider for Redis {
         .await
     }
 
+    async fn admit(&self, request: ServiceRequest) -> io::Result<()> {
+        self.create(request).await.map(drop)
+    }
+
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
         let prefix = prefix(&request)?;
         run_blocking(request, move |client, account| {

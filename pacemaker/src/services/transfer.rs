@@ -16,7 +16,9 @@ use pacemaker_raft::thread::spawn_blocking;
 use tokio::io::DuplexStream;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
+use super::account::Account;
 use super::beside::{SideDatabase, Swap};
+use super::providing::with_timeout;
 use super::{Provider, ServiceRequest, WalReader, provider, request_for};
 use crate::context::ClusterContext;
 
@@ -97,11 +99,30 @@ impl Transfer {
         self.copies() != ExportedData::All
     }
 
-    /// Creates the application's account and an empty database on a new server. The password is the same as before.
-    pub(crate) async fn create(&self) -> io::Result<()> {
-        super::providing::with_timeout(self.provider.create(self.request.clone()))
-            .await
-            .map(drop)
+    /// True if the platform runs the server.
+    pub(crate) fn is_managed(&self) -> bool {
+        self.request.is_managed
+    }
+
+    /// The host, the port and the name of a database.
+    pub(crate) fn address(&self) -> io::Result<[String; 3]> {
+        let account = Account::for_request(&self.request)?;
+        Ok([account.hostname, account.port.to_string(), account.name])
+    }
+
+    /// Lets the application log in with its password again, also on a new server.
+    pub(crate) async fn admit(&self) -> io::Result<()> {
+        with_timeout(self.provider.admit(self.request.clone())).await
+    }
+
+    /// False if the server works, but lacks the database.
+    pub(crate) async fn has_database(&self) -> io::Result<bool> {
+        with_timeout(self.provider.has_database(self.request.clone())).await
+    }
+
+    /// True if a long statement is running, and the server would not notice that its client is gone.
+    pub(crate) async fn has_unwatched_statement(&self) -> io::Result<bool> {
+        with_timeout(self.provider.has_unwatched_statement(self.request.clone())).await
     }
 
     /// The size of the service in bytes, if its server reports it.
@@ -124,9 +145,11 @@ impl Transfer {
         self.provider.import(request, content, target).await
     }
 
-    /// Creates an empty database for data with this number; none if it is already loaded.
-    pub(crate) async fn prepare(&self, number: u64) -> io::Result<Option<String>> {
-        self.provider.prepare(self.request.clone(), number).await
+    /// Creates an empty database for a dump that begins with `head`; none if data with this number is already loaded.
+    pub(crate) async fn prepare(&self, number: u64, head: &str) -> io::Result<Option<String>> {
+        self.provider
+            .prepare(self.request.clone(), number, head)
+            .await
     }
 
     /// Makes other data live, and keeps the previous data. Returns the size of that, if there was any.

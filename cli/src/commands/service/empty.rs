@@ -17,7 +17,7 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
     let name = &service.name;
     if !arguments.yes && service.missing.is_some() {
         let warning = format!(
-            "`{}` will start with an empty `{name}`. After that, `pm node readmit` cannot recover the lost data.",
+            "`{}` will start with an empty `{name}`. After that, only a backup can bring back the missing data, even if its machine returns.",
             application.name
         );
         let command = format!("service restore {} {name} --empty", application.name);

@@ -165,7 +165,11 @@ fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
         ),
         None => "backups  not scheduled".to_owned(),
     });
-    for test in &service.tests {
+    for test in service
+        .tests
+        .iter()
+        .chain(archive.iter().flat_map(|archive| &archive.tested))
+    {
         lines.push(format!("tested   {}", test.describe(now())));
     }
     lines.extend(archive.iter().flat_map(recover::archive_lines));

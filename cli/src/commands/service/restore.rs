@@ -53,7 +53,7 @@ pub(crate) struct RestoreArguments {
     /// Restore a set that `pm service backup --all` has made: the last complete one, or with `--all=3`, set 3.
     #[arg(long, value_name = "SET", num_args = 0..=1, require_equals = true, conflicts_with_all = ["service", "backup", "file", "to", "into", "swap", "empty"])]
     all: Option<Option<u64>>,
-    /// Start without data, if the data was lost with its machine.
+    /// Start without data, if the data was dropped, or lost with its machine.
     #[arg(long, conflicts_with_all = ["backup", "file", "into", "swap"])]
     pub(super) empty: bool,
     /// Skip the confirmation prompt.

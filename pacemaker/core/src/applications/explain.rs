@@ -26,7 +26,7 @@ impl State {
         let workspace = self.workspaces.get(&application.workspace)?;
         let services = application.services.iter();
         let lost = services.filter_map(|service| {
-            let cause = self.loss_of(application, &service.name)?;
+            let cause = self.absence_of(application, &service.name)?;
             Some(format!(
                 "the data of `{}` is missing: {cause}",
                 service.name

@@ -54,6 +54,10 @@ impl LogCommand for StartEmpty {
             return Err(RejectionCode::Busy.with(reason));
         }
         if change.state.loss_of(known, service).is_none() {
+            if change.state.is_dropped(*application, service) {
+                change.recreate_dropped(*application);
+                return Ok(Outcome::Done);
+            }
             let reason = format!("`{service}` was not lost: it still has its data");
             return Err(RejectionCode::Invalid.with(reason));
         }
@@ -104,7 +108,10 @@ impl State {
                 describe_data(&data)
             ))
         };
-        self.lost_directories().filter_map(describe).collect()
+        self.lost_directories()
+            .filter_map(describe)
+            .chain(self.problems_of_drops())
+            .collect()
     }
 
     /// Why the data of a service is missing, and what to do. None if it is available.

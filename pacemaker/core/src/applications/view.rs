@@ -219,7 +219,7 @@ impl State {
                 // For a managed server, the application that uses it shows this.
                 missing: match application.serves {
                     Some(_) => None,
-                    None => self.loss_of(application, &service.name),
+                    None => self.absence_of(application, &service.name),
                 },
                 server: server.map(|server| server.name.clone()),
                 upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),

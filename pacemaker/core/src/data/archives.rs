@@ -112,6 +112,9 @@ impl LogCommand for RecordArchive {
             backups.archive.record(&self.event, now);
             let expired = backups.expired_chains(now);
             backups.archive.chains.drain(..expired);
+            if backups.archive.chains.is_empty() {
+                backups.archive.tested = None;
+            }
         }
         Ok(Outcome::Done)
     }

@@ -158,6 +158,7 @@ impl Application {
             order: wanted.order,
             by: wanted.by.clone(),
             stage: wanted.stage,
+            server_order: wanted.server_order,
             ..order.clone()
         };
         if repeated == *wanted {

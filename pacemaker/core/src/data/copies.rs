@@ -50,13 +50,16 @@ impl State {
                 ..self.stored_copy(CopyKind::Backup, std::slice::from_ref(backup))
             }
         }));
-        copies.extend(
-            backups
-                .archive
-                .chains
-                .last()
-                .map(|chain| self.stored_copy(CopyKind::Archive, &chain.files)),
-        );
+        copies.extend(backups.archive.chains.last().map(|chain| {
+            DataCopy {
+                is_proven: backups
+                    .archive
+                    .tested
+                    .as_ref()
+                    .map(|test| test.failure.is_none()),
+                ..self.stored_copy(CopyKind::Archive, &chain.files)
+            }
+        }));
         copies.sort_by_key(|copy| (copy.is_proven == Some(false), copy.at.map(Reverse)));
         copies
     }
@@ -67,8 +70,9 @@ impl State {
         application: &Application,
         service: &ServiceName,
     ) -> Result<Backup, Rejection> {
-        let is_lost =
-            self.supports(Feature::DataJobs) && self.lost_directory(application, service).is_some();
+        let is_lost = self.supports(Feature::DataJobs)
+            && self.lost_directory(application, service).is_some()
+            || self.is_dropped(application.id, service);
         let best = self
             .copies_of(application, service)
             .into_iter()

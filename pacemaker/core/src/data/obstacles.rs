@@ -1,6 +1,7 @@
 //! What a backup, a restore or a move is waiting for. The leader waits for the same that `pm why` reports.
 
 use common::api::conditions::Condition;
+use common::api::data_copies::DataCopy;
 use common::id::{JobId, ServiceName};
 
 use super::backups::DueBackup;
@@ -24,6 +25,9 @@ impl State {
                 .skip(moves.is_takeover.into())
                 .find(|node| !moves.has_arrived && self.is_silent(*node))?;
             return Some(format!("{} does not respond", self.describe_node(silent)));
+        }
+        if self.is_swapping_server(due.application, &due.service) {
+            return Some("the files of its server are being swapped".to_owned());
         }
         // Files can be copied while their server is down, and a restore may be what repairs it.
         let server = self.image_server(due.application, &due.service);
@@ -89,9 +93,15 @@ impl State {
                     .directory_names()
                     .find_map(|directory| self.silent_machine(server, directory));
                 machine.unwrap_or_else(|| {
+                    let best = self.copies_of(application, service).into_iter().find(DataCopy::is_stored);
+                    let advice = best.map(|copy| {
+                        let (typed, source) = (self.typed(application.id), copy.dated_name());
+                        let flag = copy.backup.map_or_else(|| "--to latest".to_owned(), |number| format!("--backup {number}"));
+                        format!("; if its files are damaged, `pm service restore {typed} {service} {flag}` restores {source}")
+                    });
                     format!(
-                        "the server of `{service}` is not running: `pm why {}` has the reason",
-                        self.typed(server.id)
+                        "the server of `{service}` is not running: `pm why {}` has the reason{}",
+self.typed(server.id), advice.unwrap_or_default()
                     )
                 })
             });

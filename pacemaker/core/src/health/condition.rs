@@ -90,11 +90,8 @@ impl State {
                     &format!("no instance of `{}` is running", down.name),
                 )
             }
-        } else if let Some((database, _)) = self.dead_databases(application).next() {
-            view(
-                Condition::FailingRequests,
-                &format!("its database `{database}` is down"),
-            )
+        } else if let Some(reason) = self.database_trouble(application, version) {
+            view(Condition::FailingRequests, &reason)
         } else if let Some(trouble) = &application.trouble {
             trouble.clone()
         } else if let Some(reason) = unhealthy {
@@ -114,6 +111,15 @@ impl State {
                 application.stopped.map_or("", Stopped::describe),
             )
         }
+    }
+
+    fn database_trouble(&self, application: &Application, version: &Version) -> Option<String> {
+        if let Some((database, _)) = self.dead_databases(application).next() {
+            return Some(format!("its database `{database}` is down"));
+        }
+        let mut names = version.spec.services.iter().map(|service| &service.name);
+        let dropped = names.find(|name| self.is_dropped(application.id, name))?;
+        Some(format!("its database `{dropped}` is missing"))
     }
 
     fn condition_without_release(&self, application: &Application) -> ConditionView {

@@ -189,7 +189,9 @@ impl State {
                 ready.insert(service.clone(), None);
             } else if let Some(backup) = backups.and_then(|backups| backups.recent(now)) {
                 ready.insert(service.clone(), Some(backup.number));
-            } else if has_backup && self.is_out_of_reach(application, service) {
+            } else if has_backup
+                && (self.is_out_of_reach(application, service) || self.is_dropped(id, service))
+            {
                 // Its data no longer changes.
             } else if let Some(reason) = self.backup_obstacle(application, service, now) {
                 return PointReadiness::Impossible(format!(

@@ -60,6 +60,9 @@ pub struct Backups {
     /// The last time that a restore or an upgrade replaced the live data. No new point may use an earlier backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_at: Option<Timestamp>,
+    /// True if the leader has found that the server lacks the database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_dropped: bool,
 }
 
 /// The data of a service at some time.
@@ -239,6 +242,9 @@ pub struct BackupOrder {
     /// The stage of a restore or a move; none while it copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<OrderStage>,
+    /// The managed server's own order that sets its files aside for this restore, because it does not work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_order: Option<u64>,
 }
 
 /// The stages of a restore or a move after the bulk of its data was copied.

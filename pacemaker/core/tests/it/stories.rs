@@ -3,6 +3,7 @@
 mod approvals;
 mod archives;
 mod backups;
+mod broken_servers;
 mod buckets;
 mod builds;
 mod certificates;

@@ -17,7 +17,7 @@ use pacemaker_core::command::{Command, OrderRecovery, RecordRecovery};
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::Chain;
 
-use crate::data::client::{InputFailure, output};
+use crate::data::client::{InputFailure, not_started, output};
 use crate::data::waiting::with_permit;
 use crate::data::{BackupRunner, DELAY, TRIES};
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -98,10 +98,7 @@ impl BackupRunner {
             .watch(self.read_files(chain.files))
             .scan((), |(), piece| std::future::ready(piece.ok()));
         let task = self.one_offs.run_task_except(others, task, input).await;
-        let dump = output(
-            task.map_err(|error| io::Error::other(error.to_string()))?,
-            |_| (),
-        );
+        let dump = output(task.map_err(not_started)?, |_| ());
         Ok(dump
             .map(move |piece| source.explain("the archive", piece))
             .boxed())

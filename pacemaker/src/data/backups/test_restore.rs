@@ -13,7 +13,7 @@ use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordTestRestore};
 use pacemaker_core::data::{DueBackup, DueTest};
-use pacemaker_core::records::backups::BackupOrder;
+use pacemaker_core::records::backups::{BackupLocation, BackupOrder};
 use tokio::time::Instant;
 
 use crate::data::BackupRunner;
@@ -99,6 +99,13 @@ impl BackupRunner {
                 tracing::debug!(%application, %service, %error, "could not reach a service to test its backup");
                 return None;
             }
+            // The tests of backups report that. As a verdict, it would make restores prefer older data to the archive.
+            Err(error)
+                if error.kind() == io::ErrorKind::StorageFull
+                    && due.backup.place == BackupLocation::Archive =>
+            {
+                return None;
+            }
             Err(error) => (None, Some(error.to_string())),
         };
         Some(TestRestore {
@@ -113,11 +120,12 @@ impl BackupRunner {
 
     /// False while hearts of an earlier release might get the task, or the test can wait for a busy machine.
     async fn is_good_time(&self, due: &DueTest) -> bool {
-        let Ok(reports) = self.leader.local_reports().await else {
-            return false;
+        let feature = if due.backup.place == BackupLocation::Archive {
+            Feature::IndependentRestores
+        } else {
+            Feature::TemporaryBackups
         };
-        let mut hearts = reports.hearts.values();
-        if hearts.any(|heart| !heart.report.protocol.supports(Feature::TemporaryBackups)) {
+        if !self.hearts_support(feature).await {
             return false;
         }
         let machine = self.machine_of(due.application, &due.service).await;
@@ -151,13 +159,24 @@ impl BackupRunner {
                     .await?;
             }
         }
-        let database = transfer.prepare(NUMBER).await?;
-        args.extend(
-            database
-                .iter()
-                .flat_map(|name| ["--database", name.as_str()]),
-        );
-        let output = self.feed_backup(attempt, &args, &test.backup).await?;
+        if transfer.is_managed() {
+            transfer.admit().await?;
+        }
+        let output = if transfer.is_directory() {
+            self.feed_backup(attempt, &args, &test.backup).await?
+        } else {
+            let prepared = self
+                .prepare_database(&attempt, transfer, &test.backup)
+                .await?;
+            let (database, bytes) =
+                prepared.ok_or_else(|| io::Error::other("the server has no place for a test"))?;
+            self.feed(
+                attempt,
+                &[&args[..], &["--database", &database]].concat(),
+                bytes,
+            )
+            .await?
+        };
         let output = String::from_utf8_lossy(&output);
         Ok(output.lines().next_back().map(str::to_owned))
     }

@@ -13,7 +13,7 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable as _;
 
 use super::definitions::{self, Definition, DefinitionsTable, quoted};
-use super::{connect, grant, io_error, revoke, size};
+use super::{connect, creation, grant, io_error, revoke, size};
 use crate::services::ServiceRequest;
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
@@ -49,14 +49,10 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result
     for leftover in account.leftovers(databases, number) {
         drop_database(&mut connection, &account, &leftover).await?;
     }
-    let defaults = "SELECT default_character_set_name, default_collation_name \
-                FROM information_schema.schemata WHERE schema_name = ?";
-    let defaults = connection.exec_first(defaults, (&account.name,)).await;
-    let defaults: Option<(String, String)> = defaults.map_err(io_error)?;
-    let (charset, collation) =
-        defaults.ok_or_else(|| io::Error::other("the live database is missing on the server"))?;
+    // Imports and the backups of earlier releases have no defaults of their own.
+    let defaults = definitions::defaults(&mut connection, &account.name).await?;
     let loaded = account.side_name(SideDatabase::Loaded(number));
-    let create = format!("CREATE DATABASE `{loaded}` CHARACTER SET {charset} COLLATE {collation}");
+    let create = format!("CREATE DATABASE `{loaded}` {defaults}");
     connection.query_drop(create).await.map_err(io_error)?;
     grant(&mut connection, &account, &loaded).await?;
     connection.disconnect().await.map_err(io_error)?;
@@ -123,12 +119,17 @@ impl TableSwap<'_> {
             incoming,
             ..
         } = self;
-        let create = format!("CREATE DATABASE IF NOT EXISTS `{replaced}`");
-        connection.query_drop(create).await.map_err(io_error)?;
+        // The live database may have been dropped.
+        for name in [live, replaced] {
+            connection
+                .query_drop(creation(name))
+                .await
+                .map_err(io_error)?;
+        }
         if incoming.database == *replaced {
             // Once its definer has lost its rights, a view is shown with the name of this database. So the rights are
             // revoked last, because the next leader may have to read the view again.
-            let loaded = definitions::read(connection, from).await?;
+            let loaded = self.definitions_of(connection, from).await?;
             definitions::stash_and_drop(connection, from, *incoming, &loaded).await?;
             revoke(connection, account, from).await?;
         }
@@ -177,6 +178,21 @@ impl TableSwap<'_> {
         Ok(())
     }
 
+    /// The definitions of a database, with its defaults if all of it is swapped.
+    async fn definitions_of(
+        &self,
+        connection: &mut Conn,
+        database: &str,
+    ) -> io::Result<Vec<Definition>> {
+        let mut all = definitions::read(connection, database).await?;
+        if !self.is_part {
+            all.push(Definition::of_defaults(
+                &definitions::defaults(connection, database).await?,
+            ));
+        }
+        Ok(all)
+    }
+
     fn replaced(&self) -> DefinitionsTable<'_> {
         DefinitionsTable {
             database: self.replaced,
@@ -211,7 +227,7 @@ impl TableSwap<'_> {
             is_replaced(&one.table)
                 || defined.any(|other| (&one.kind, &one.name) == (&other.kind, &other.name))
         };
-        let mut leaving = definitions::read(connection, live).await?;
+        let mut leaving = self.definitions_of(connection, live).await?;
         leaving.retain(is_redefined);
         definitions::stash_and_drop(connection, live, self.replaced(), &leaving).await?;
         let step = |from: &str, to: &str, table: &String| {
@@ -297,7 +313,7 @@ async fn drop_database(connection: &mut Conn, account: &Account, name: &str) -> 
     connection.query_drop(drop).await.map_err(io_error)
 }
 
-async fn databases(connection: &mut Conn) -> io::Result<Vec<String>> {
+pub(super) async fn databases(connection: &mut Conn) -> io::Result<Vec<String>> {
     connection.query("SHOW DATABASES").await.map_err(io_error)
 }
 

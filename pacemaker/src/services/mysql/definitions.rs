@@ -16,12 +16,14 @@ const COLUMNS: &str = "(kind varchar(20), name varchar(64), parent varchar(64), 
     ENGINE InnoDB CHARACTER SET utf8mb4 COLLATE utf8mb4_bin";
 
 const LIST: &str = "\
-    SELECT routine_type, routine_name, '' FROM information_schema.routines WHERE routine_schema = :database \
-    UNION ALL SELECT 'VIEW', table_name, table_name FROM information_schema.views WHERE table_schema = :database \
-    UNION ALL SELECT 'TRIGGER', trigger_name, event_object_table FROM information_schema.triggers WHERE trigger_schema = :database \
-    UNION ALL SELECT 'EVENT', event_name, '' FROM information_schema.events WHERE event_schema = :database \
+    SELECT routine_type, routine_name, '', 0 FROM information_schema.routines WHERE routine_schema = :database \
+    UNION ALL SELECT 'VIEW', table_name, table_name, 0 FROM information_schema.views WHERE table_schema = :database \
+    UNION ALL SELECT 'TRIGGER', trigger_name, event_object_table, action_order FROM information_schema.triggers WHERE trigger_schema = :database \
+    UNION ALL SELECT 'EVENT', event_name, '', 0 FROM information_schema.events WHERE event_schema = :database \
     ORDER BY 1, 2";
 
+/// The kind for the character set and collation of a database. It sorts before the routines, which depend on them.
+const DEFAULTS: &str = "DEFAULTS";
 const FOREIGN_KEY: &str = "FOREIGN KEY";
 const FOREIGN_KEYS: &str = "\
     SELECT DISTINCT constraint_name, table_name, referenced_table_schema FROM information_schema.key_column_usage \
@@ -51,6 +53,15 @@ pub(super) struct Definition {
 }
 
 impl Definition {
+    /// The definition that gives a database these [`defaults`].
+    pub(super) fn of_defaults(defaults: &str) -> Self {
+        Self {
+            kind: DEFAULTS.to_owned(),
+            statement: format!("ALTER DATABASE {defaults}"),
+            ..Self::default()
+        }
+    }
+
     /// True for procedures and functions, and for packages of them.
     pub(super) fn is_routine(&self) -> bool {
         !["VIEW", "TRIGGER", "EVENT", FOREIGN_KEY].contains(&self.kind.as_str())
@@ -62,6 +73,7 @@ impl Definition {
             kind, name, table, ..
         } = self;
         match kind.as_str() {
+            DEFAULTS => "DO 0".to_owned(),
             FOREIGN_KEY => {
                 let (table, name) = (quoted(table), quoted(name));
                 format!("ALTER TABLE {table} DROP FOREIGN KEY {name}")
@@ -77,15 +89,29 @@ async fn use_database(connection: &mut Conn, database: &str) -> io::Result<()> {
     connection.query_drop(session).await.map_err(io_error)
 }
 
+/// The character set and collation of a database, as in a statement. A missing database has those of a new one.
+pub(super) async fn defaults(connection: &mut Conn, database: &str) -> io::Result<String> {
+    let query = "SELECT CONCAT(default_character_set_name, ' COLLATE ', default_collation_name) \
+                 FROM information_schema.schemata WHERE schema_name = ?";
+    let names: Option<String> = connection
+        .exec_first(query, (database,))
+        .await
+        .map_err(io_error)?;
+    Ok(format!(
+        "CHARACTER SET {}",
+        names.as_deref().unwrap_or("utf8mb4")
+    ))
+}
+
 /// Reads the definitions of a database from the server.
 pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
     use_database(connection, database).await?;
-    let found: Vec<(String, String, String)> = connection
+    let found: Vec<(String, String, String, u64)> = connection
         .exec(LIST, params! { "database" => database })
         .await
         .map_err(io_error)?;
     let mut definitions = Vec::new();
-    for (kind, name, table) in found {
+    for (kind, name, table, position) in found {
         let show = format!("SHOW CREATE {kind} {}", quoted(&name));
         let row: Option<Row> = connection.query_first(show).await.map_err(io_error)?;
         let column = |index: usize| row.as_ref()?.get_opt::<String, _>(index)?.ok();
@@ -94,13 +120,17 @@ pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Ve
             "EVENT" => 3,
             _ => 2,
         };
-        let Some((statement, collation)) = column(index).zip(column(index + 2)) else {
+        let Some((mut statement, collation)) = column(index).zip(column(index + 2)) else {
             let reason = format!(
                 "the server does not show the definition of {kind} {}",
                 quoted(&name)
             );
             return Err(io::Error::other(reason));
         };
+        if kind == "TRIGGER" {
+            // Triggers run in the order of their creation, and are sorted by this comment.
+            statement.insert_str(0, &format!("/* {position:06} */ "));
+        }
         definitions.push(Definition {
             mode: column(1).filter(|_| index > 1).unwrap_or_default(),
             time_zone: column(2).filter(|_| index > 2).unwrap_or_default(),
@@ -157,7 +187,8 @@ pub(super) async fn read_stashed(
     stash: DefinitionsTable<'_>,
 ) -> io::Result<Vec<Definition>> {
     let DefinitionsTable { database, table } = stash;
-    let select = format!("SELECT * FROM `{database}`.{table} ORDER BY kind, name");
+    let select =
+        format!("SELECT * FROM `{database}`.{table} ORDER BY kind, LEFT(statement, 12), name");
     let map = |(kind, name, table, statement, mode, collation, time_zone)| Definition {
         kind,
         name,

@@ -1,53 +1,49 @@
 //! PostgreSQL: a restore loads a new database, and renames it and the live one in one transaction.
+//!
+//! The live database may be missing or broken. If it works, it only contributes what an administrator has added to it,
+//! and the settings that backups of earlier releases lack.
 
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
+use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use tokio_postgres::Client;
 
-use super::{ServiceRequest, connect, connect_to, create_database, io_error};
+use super::{
+    ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, wal,
+};
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
 /// The time between two attempts to end the sessions of a database. The server waits 5 s for the last one.
 const SESSIONS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Statements that give a database the connection limit, privileges and settings of another one. Lists have to be taken
-/// apart, because a quoted list would be a single name.
-const COPY_SETTINGS: &str = r#"
-WITH live AS (SELECT * FROM pg_database WHERE datname = $1),
-settings AS (
-    SELECT setrole, split_part(setting, '=', 1) AS name, substr(setting, strpos(setting, '=') + 1) AS value
-    FROM pg_db_role_setting, unnest(setconfig) AS setting WHERE setdatabase = (SELECT oid FROM live))
-SELECT format('ALTER DATABASE %I CONNECTION LIMIT %s', $2::text, datconnlimit) FROM live
+/// A harmless setting of the administrator, which marks a loaded database whose backup has brought its settings.
+const MARK: &str = "application_name";
+
+/// A query for the statements that give a loaded database the limit, privileges and settings that it inherits from the
+/// live one. It continues a `WITH` that defines `settings`.
+const INHERITED: &str = ", live AS (
+    SELECT *, NOT EXISTS (SELECT FROM settings JOIN pg_database loaded ON loaded.oid = setdatabase
+        WHERE loaded.datname = $2::text AND pg_get_userbyid(setrole) = current_user AND name = $3) AS gives_all
+    FROM pg_database WHERE datname = $1)
+SELECT format('ALTER DATABASE %I CONNECTION LIMIT %s', $2::text, datconnlimit) FROM live WHERE gives_all AND datconnlimit > 0
 UNION ALL SELECT format('GRANT %s ON DATABASE %I TO %s%s', privilege_type, $2::text,
     CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END,
     CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
-    FROM live, aclexplode(datacl) WHERE grantee <> datdba
-UNION ALL SELECT format('ALTER %s SET %I TO %s',
-    CASE setrole WHEN 0 THEN format('DATABASE %I', $2::text)
-        ELSE format('ROLE %I IN DATABASE %I', pg_get_userbyid(setrole), $2::text) END,
-    name,
-    CASE WHEN name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries')
-        THEN (SELECT string_agg(quote_literal(replace(coalesce(part[1], part[2]), '""', '"')), ', ')
-            FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^", ]+)', 'g') AS part)
-        ELSE quote_literal(value) END)
-    FROM settings"#;
+    FROM live, aclexplode(datacl) WHERE grantee <> datdba AND (gives_all OR grantee <> 0)
+UNION ALL SELECT format('ALTER %s DATABASE %I %s',
+    CASE WHEN setrole <> 0 THEN format('ROLE %I IN', pg_get_userbyid(setrole)) END, $2::text, clause)
+    FROM live JOIN settings ON setdatabase = live.oid
+    WHERE gives_all OR setrole NOT IN (0, datdba) OR name NOT IN (SELECT name FROM pg_settings WHERE context = 'user')";
 
-/// Statements that only an administrator can run in a new database. Before PostgreSQL 15, `public` belongs to another
-/// role, and some extensions of the live database were installed for the application.
-const PREPARE: &str = "\
-SELECT statement FROM (\
-    SELECT 0::oid AS place, format('ALTER SCHEMA public OWNER TO %I', $1::text) AS statement \
-    WHERE current_setting('server_version_num')::int < 150000 \
-    UNION ALL SELECT pg_extension.oid, \
-        format('CREATE SCHEMA IF NOT EXISTS %1$I; CREATE EXTENSION IF NOT EXISTS %2$I SCHEMA %1$I', nspname, extname) \
-    FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace \
-    WHERE pg_get_userbyid(extowner) <> $1::text AND extname <> 'plpgsql') AS statements ORDER BY place";
-
-/// Creates an empty database; none if data with this number is already live.
-pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result<Option<String>> {
+/// Creates an empty database for a dump that begins with `head`; none if data with this number is already live.
+pub(super) async fn prepare(
+    request: &ServiceRequest,
+    number: u64,
+    head: &str,
+) -> io::Result<Option<String>> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
     let databases = databases(&client).await?;
@@ -58,31 +54,32 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result
         drop_database(&client, &leftover).await?;
     }
     let loaded = account.side_name(SideDatabase::Loaded(number));
-    create_database(&client, &loaded, &account.name)
+    // Until its extensions exist, the application must not add functions that their scripts might call.
+    let created = async {
+        join_role(&client, &account.name).await?;
+        create_database(&client, &loaded, "ALLOW_CONNECTIONS false").await?;
+        client
+            .batch_execute(&format!(
+                "ALTER DATABASE \"{loaded}\" ALLOW_CONNECTIONS true"
+            ))
+            .await
+    };
+    created.await.map_err(|error| io_error(&error))?;
+    extensions::prepare_restore(request, &loaded, head).await?;
+    let mut statements = vec![format!(
+        "ALTER DATABASE \"{loaded}\" OWNER TO \"{}\"",
+        account.name
+    )];
+    if head.starts_with(POSTGRES_BACKUP_START) {
+        statements.push(format!(
+            "ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARK} = 'paasmaker'"
+        ));
+    }
+    client
+        .batch_execute(&statements.join("; "))
         .await
         .map_err(|error| io_error(&error))?;
-    prepare_as_administrator(request, &account.name, &loaded).await?;
     Ok(Some(loaded))
-}
-
-/// Does in a new database what the application may not do. If that fails, whatever needs it cannot be loaded, and the
-/// client reports that.
-async fn prepare_as_administrator(
-    request: &ServiceRequest,
-    live: &str,
-    loaded: &str,
-) -> io::Result<()> {
-    let client = connect_to(live, request).await?;
-    let statements = client.query(PREPARE, &[&live]).await;
-    let statements = statements.map_err(|error| io_error(&error))?;
-    let client = connect_to(loaded, request).await?;
-    for statement in statements {
-        if let Err(error) = client.batch_execute(statement.get(0)).await {
-            let error = io_error(&error);
-            tracing::warn!(database = live, %error, "could not prepare a database for a restore");
-        }
-    }
-    Ok(())
 }
 
 /// Renames both databases, and returns the size of the replaced one.
@@ -93,11 +90,16 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
         [swap.from, SideDatabase::Kept(swap.keep)].map(|one| account.side_name(one));
     let databases = databases(&client).await?;
     if databases.contains(&from) {
-        if matches!(swap.from, SideDatabase::Loaded(_)) {
-            copy_settings(&client, &account.name, &from).await?;
+        if !databases.contains(&account.name) {
+            // The name of the replaced database is the record that the swap has happened.
+            ensure_database(&client, &account.name)
+                .await
+                .map_err(|error| io_error(&error))?;
         }
-        let other = connect(request).await?;
-        rename(&client, &other, [&account.name, &from, &replaced]).await?;
+        if matches!(swap.from, SideDatabase::Loaded(_)) {
+            inherit(&client, &account.name, &from).await?;
+        }
+        rename(&client, request, [&account.name, &from, &replaced]).await?;
     } else if !databases.contains(&replaced) {
         let reason = format!("the database `{from}` is missing on the server");
         return Err(io::Error::new(io::ErrorKind::NotFound, reason));
@@ -105,9 +107,10 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
     super::size(&client, &replaced).await
 }
 
-async fn copy_settings(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
+async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
+    let query = format!("WITH settings AS ({POSTGRES_SETTINGS}){INHERITED}");
     let copy = async {
-        for statement in client.query(COPY_SETTINGS, &[&live, &loaded]).await? {
+        for statement in client.query(&query, &[&live, &loaded, &MARK]).await? {
             client.batch_execute(statement.get(0)).await?;
         }
         Ok(())
@@ -118,11 +121,18 @@ async fn copy_settings(client: &Client, live: &str, loaded: &str) -> io::Result<
 /// The first `RENAME` locks the live database. From then on, new sessions wait for the end of the transaction. It
 /// waits for the present sessions, which the other connection ends in the meantime. If this process dies, the server
 /// rolls back.
-async fn rename(client: &Client, other: &Client, names: [&str; 3]) -> io::Result<()> {
+async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> io::Result<()> {
     let [live, from, replaced] = names;
+    let other = connect(request).await?;
+    let marker = if request.is_managed {
+        wal::marker(live)
+    } else {
+        String::new()
+    };
     let statements = format!(
         "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
-         ALTER DATABASE \"{from}\" RENAME TO \"{live}\"; COMMIT"
+         ALTER DATABASE \"{from}\" RENAME TO \"{live}\"; \
+         ALTER ROLE CURRENT_USER IN DATABASE \"{live}\" RESET {MARK}; SELECT {marker}; COMMIT"
     );
     let mut renaming = pin!(client.batch_execute(&statements));
     let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = ANY($1)";

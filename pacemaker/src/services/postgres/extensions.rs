@@ -1,12 +1,14 @@
-//! PostgreSQL: creates the extensions that a manifest requests.
+//! PostgreSQL: creates the extensions that a manifest requests, or that a backup needs.
 
 use std::io;
 
-use common::manifest::extensions::package;
+use common::manifest::extensions::{EXTENSIONS, package};
 use common::toolchain;
+use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
 
 use super::{ServiceRequest, connect_to, io_error};
+use crate::services::account::Account;
 
 /// A query for the server's major version, whether an extension is installed, and whether the owner of a database may
 /// create it. The last is null if the machine lacks the extension.
@@ -21,6 +23,83 @@ const HAS_OWN_CODE: &str = "SELECT EXISTS (SELECT FROM ( \
     SELECT oid, pronamespace AS namespace FROM pg_proc UNION ALL SELECT oid, oprnamespace FROM pg_operator) AS code \
     JOIN pg_namespace n ON n.oid = code.namespace AND nspname = 'public' \
     WHERE NOT EXISTS (SELECT FROM pg_depend WHERE objid = code.oid AND deptype IN ('e', 'i')))";
+
+/// More extensions than any database has. Each costs a query, and users can upload any file as a backup.
+const EXTENSIONS_MAX: usize = 200;
+
+/// A query for the extensions that an administrator has created, with their schemas.
+const ADDED: &str = "SELECT extname::text, nspname::text FROM pg_extension e JOIN pg_namespace n ON n.oid = extnamespace \
+    WHERE pg_get_userbyid(extowner) <> current_database() AND extname <> 'plpgsql' ORDER BY e.oid";
+
+/// Does in a new database what its application may not do. If a step fails, whatever needs it cannot be loaded, and the
+/// client reports that. `head` is the beginning of the dump.
+pub(super) async fn prepare_restore(
+    request: &ServiceRequest,
+    database: &str,
+    head: &str,
+) -> io::Result<()> {
+    let owner = Account::for_request(request)?.name;
+    let client = connect_to(database, request).await?;
+    let requested = request
+        .service
+        .extensions
+        .iter()
+        .map(|name| (name.as_str(), "public"));
+    let mut named: Vec<_> = named_in(head)
+        .take(EXTENSIONS_MAX)
+        .chain(requested)
+        .collect();
+    named.retain(|(name, _)| EXTENSIONS.contains(name));
+    let mut needed = Vec::new();
+    for (name, schema) in named {
+        let info = client.query_one(INFO_QUERY, &[&name]).await;
+        if info
+            .map_err(|error| io_error(&error))?
+            .get::<_, Option<bool>>(2)
+            == Some(false)
+        {
+            needed.push((name.to_owned(), schema.to_owned()));
+        }
+    }
+    match added_to(&owner, request).await {
+        Ok(added) => needed.extend(added),
+        Err(error) => {
+            tracing::debug!(database = owner, %error, "could not read the extensions of a live database");
+        }
+    }
+    // Before PostgreSQL 15, `public` belongs to another role.
+    let public = format!(
+        "DO $$ BEGIN IF current_setting('server_version_num')::int < 150000 THEN \
+         ALTER SCHEMA public OWNER TO \"{owner}\"; END IF; END $$"
+    );
+    let statements = needed.iter().map(|(name, schema)| {
+        let (name, schema) = (escape_identifier(name), escape_identifier(schema));
+        format!("CREATE SCHEMA IF NOT EXISTS {schema} AUTHORIZATION \"{owner}\"; CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema} CASCADE")
+    });
+    let statements: Vec<String> = statements.chain([public]).collect();
+    for statement in statements {
+        if let Err(error) = client.batch_execute(&statement).await {
+            tracing::warn!(database, error = %io_error(&error), "could not prepare a database for a restore");
+        }
+    }
+    Ok(())
+}
+
+/// The extensions that a dump creates, with their schemas.
+fn named_in(dump: &str) -> impl Iterator<Item = (&str, &str)> {
+    dump.split("CREATE EXTENSION IF NOT EXISTS ")
+        .skip(1)
+        .filter_map(|rest| {
+            let (name, schema) = rest.split_once(';')?.0.split_once(" WITH SCHEMA ")?;
+            Some((name.trim_matches('"'), schema.trim_matches('"')))
+        })
+}
+
+async fn added_to(live: &str, request: &ServiceRequest) -> io::Result<Vec<(String, String)>> {
+    let rows = connect_to(live, request).await?.query(ADDED, &[]).await;
+    let rows = rows.map_err(|error| io_error(&error))?;
+    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+}
 
 /// Creates the extensions that are missing in a database, which has the name of its owner. Those that a manifest no
 /// longer names stay, because tables may use them.

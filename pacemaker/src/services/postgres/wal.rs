@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::digest::Digest;
 use common::time::Timestamp;
-use common::wal_archive::{FilePart, SLOT};
+use common::wal_archive::{FilePart, MARKER_PREFIX, SLOT};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::records::backups::archives::LogHead;
 use tokio_postgres::types::ToSql;
@@ -119,6 +119,11 @@ impl WalReader {
             .map(drop)
     }
 
+    /// False if the application's database was dropped.
+    pub(crate) async fn has_database(&self) -> io::Result<bool> {
+        super::has_database(&self.client, &self.database).await
+    }
+
     /// The state of the log, without writing to it.
     pub(crate) async fn read_state(&self) -> io::Result<LogState> {
         self.state("").await
@@ -128,8 +133,8 @@ impl WalReader {
     /// PostgreSQL only knows that it has reached a time when it reads a later commit.
     pub(crate) async fn commit_marker(&self) -> io::Result<LogState> {
         // The pause puts the commit after the time, which is rounded up.
-        let commit = ", pg_sleep(0.002), pg_logical_emit_message(true, 'paasmaker', ''::text)";
-        let mut state = self.state(commit).await?;
+        let commit = format!(", pg_sleep(0.002), {}", marker(&self.database));
+        let mut state = self.state(&commit).await?;
         state.transactions += 1;
         Ok(state)
     }
@@ -202,6 +207,13 @@ impl WalReader {
     async fn row(&self, statement: &str) -> io::Result<Row> {
         single_row(query(&self.client, statement, &[]).await?)
     }
+}
+
+/// An expression that writes the OID of the live database to the log, so that a recovery recognizes its drop.
+pub(super) fn marker(database: &str) -> String {
+    format!(
+        "pg_logical_emit_message(true, concat('{MARKER_PREFIX}', (SELECT oid FROM pg_database WHERE datname = '{database}')), ''::text)"
+    )
 }
 
 /// Splits a range at the multiples of [`PART_BYTES`], which include the ends of segments.

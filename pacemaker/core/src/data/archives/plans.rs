@@ -47,6 +47,17 @@ impl State {
             .collect()
     }
 
+    /// The managed server of a service, if it is a PostgreSQL.
+    #[must_use]
+    pub fn postgres_server(
+        &self,
+        application: ApplicationId,
+        service: &ServiceName,
+    ) -> Option<ApplicationId> {
+        let server = self.server_of(application, service)?;
+        self.has_archive(application, service).then_some(server.id)
+    }
+
     /// True for a service that has a managed PostgreSQL server.
     pub(crate) fn has_archive(&self, application: ApplicationId, service: &ServiceName) -> bool {
         let owner = self.applications.get(&application);
@@ -106,7 +117,13 @@ impl Archive {
             return true;
         };
         let age = now.since(base.at);
+        let has_failed = self
+            .tested
+            .as_ref()
+            .is_some_and(|test| test.failure.is_some() && test.at > base.at);
         age >= RECOVERY_WINDOW
+            // A damaged file makes the rest of its chain useless.
+            || (age >= BASE_INTERVAL && has_failed)
             || (age >= BASE_INTERVAL && bytes(log) >= base.content.size)
             // So that the previous chain fits next to the new one for a while.
             || log.len() >= ARCHIVE_FILES_MAX / 2
@@ -152,6 +169,11 @@ impl Application {
                     .unwrap_or_default()
                     .trim_end_matches('.');
                 format!("Could not archive `{service}` for point-in-time recovery: {reason}.")
+            }));
+            let tested = backups.archive.tested.as_ref();
+            problems.extend(tested.and_then(|test| test.failure.as_ref()).map(|reason| {
+                let reason = Vec::from_iter(reason.split_whitespace()).join(" ");
+                format!("The archive of `{service}` could not be recovered in a test: {reason}.")
             }));
             let recent = gap.filter(|at| now.since(*at) < GAP_REPORTED);
             problems.extend(recent.map(|at| {

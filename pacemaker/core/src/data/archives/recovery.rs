@@ -216,6 +216,7 @@ impl State {
             bytes: archive.files().map(|file| file.content.size).sum(),
             failure: archive.failure.clone(),
             recovery: archive.recovery.clone(),
+            tested: archive.tested.clone(),
         })
     }
 

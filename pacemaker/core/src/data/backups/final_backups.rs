@@ -86,7 +86,7 @@ impl State {
     }
 
     /// True from the request to delete an application until it is gone.
-    pub(super) fn is_being_deleted(&self, application: &Application) -> bool {
+    pub(crate) fn is_being_deleted(&self, application: &Application) -> bool {
         let job = self.running_job(application);
         job.is_some_and(|record| record.job.kind == JobKind::Delete)
     }

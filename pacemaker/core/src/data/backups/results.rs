@@ -81,6 +81,7 @@ impl LogCommand for RecordBackup {
         }
         let (now, protocol) = (change.now(), change.state.protocol);
         if restores && self.outcome.is_ok() {
+            self.end_absence(change, &wanted);
             change.clear_loss(self.application, &self.service);
         }
         let Some(backups) = change.backups(self.application, &self.service) else {
@@ -114,6 +115,20 @@ impl RecordBackup {
         }
     }
 
+    /// Forgets that the data was missing, and that its last backup failed for that reason.
+    fn end_absence(&self, change: &mut Transition<'_>, order: &BackupOrder) {
+        let (id, service) = (self.application, &self.service);
+        let was_missing = change.state.is_lost(id, service)
+            || change.state.is_dropped(id, service)
+            || order.server_order.is_some();
+        if was_missing
+            && change.state.supports(Feature::IndependentRestores)
+            && let Some(backups) = change.backups(id, service)
+        {
+            (backups.is_dropped, backups.failure) = (false, None);
+        }
+    }
+
     /// Lets the application run again. After a failure, gives up the loaded files and the rest of the set.
     fn end_restore(&self, change: &mut Transition<'_>, order: &BackupOrder) {
         let (id, service) = (self.application, &self.service);
@@ -129,8 +144,10 @@ impl RecordBackup {
             server.is_held = false;
         }
         let Err(reason) = &self.outcome else {
+            change.end_emptying(id, order);
             return;
         };
+        change.return_server_files(id, service, order);
         if (has_image_server || change.state.is_directory(id, service))
             && let Some(backups) = change.backups(id, service)
         {

@@ -2,18 +2,19 @@
 //! count as a backup.
 //!
 //! The newest backup of each service is tested as soon as it is made. Of a large one, only the schema is loaded then,
-//! and everything once a week.
+//! and everything once a week. The end of an archive is tested after a full test of a backup.
 
 use common::api::backups::{TestDepth, TestRestore};
+use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::database;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MESSAGE_MAX_BYTES;
+use crate::limits::{MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::{Backup, Backups};
+use crate::records::backups::{Backup, BackupLocation, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::text::truncate;
@@ -26,6 +27,8 @@ const FULL_INTERVAL: Span = Span::seconds(6 * 24 * 3_600);
 const IDLE_TIMEOUT: Span = Span::seconds(24 * 3_600);
 /// A failed test is repeated after this time, because its cause may have been a full disk.
 const RETRY_INTERVAL: Span = Span::seconds(6 * 3_600);
+/// The shortest time between two scheduled tests of an archive: each night, but not after each hourly backup.
+const ARCHIVE_INTERVAL: Span = Span::seconds(18 * 3_600);
 
 /// A backup that should be tested.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +58,11 @@ pub struct RecordTestRestore {
 
 impl LogCommand for RecordTestRestore {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::TemporaryBackups)
+        Some(if self.test.is_of_archive() {
+            Feature::IndependentRestores
+        } else {
+            Feature::TemporaryBackups
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -77,6 +84,10 @@ impl LogCommand for RecordTestRestore {
             ..self.test
         };
         if let Some(backups) = change.backups(self.application, &self.service) {
+            if test.is_of_archive() {
+                backups.archive.tested = Some(test);
+                return Ok(Outcome::Done);
+            }
             if test.failure.is_none() && test.depth == TestDepth::Full {
                 backups.proven = Some(test.clone());
             }
@@ -103,6 +114,39 @@ impl Backups {
         let mut tests: Vec<TestRestore> = self.tested.iter().chain(&self.proven).cloned().collect();
         tests.dedup();
         tests
+    }
+
+    /// The end of the archive, if it needs a test. It needs one each week even if no backup succeeds.
+    fn untested_archive(&self, now: Timestamp) -> Option<Backup> {
+        let chain = self.archive.chains.last()?;
+        let newest = self.real_backups().next_back();
+        let is_due = match &self.archive.tested {
+            None => self.proven.is_some() || now.since(chain.since()) >= ARCHIVE_INTERVAL,
+            Some(last) => {
+                let age = now.since(last.at);
+                let is_requested = newest
+                    .and_then(|backup| backup.by.as_deref())
+                    .is_some_and(|by| by != POINT_AUTHOR);
+                let follows_backup = self
+                    .proven
+                    .as_ref()
+                    .is_some_and(|proven| proven.at > last.at);
+                follows_backup && (is_requested || age >= ARCHIVE_INTERVAL)
+                    || age
+                        >= last
+                            .failure
+                            .as_ref()
+                            .map_or(RECOVERY_WINDOW, |_| RETRY_INTERVAL)
+            }
+        };
+        is_due.then(|| Backup {
+            restored_size: newest.and_then(|backup| backup.restored_size),
+            ..Backup::new(
+                chain.until(),
+                PackageReference::empty(),
+                BackupLocation::Archive,
+            )
+        })
     }
 
     /// The test that the newest backup needs, and whether it can wait.
@@ -145,11 +189,17 @@ impl State {
                 let kind = self.kind_by_name(application, service)?;
                 let has_schema =
                     database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
-                let (backup, depth, can_wait) = backups.next_test(has_schema, now)?;
+                let (backup, depth, can_wait) = match backups.next_test(has_schema, now) {
+                    Some((backup, depth, can_wait)) => (backup.clone(), depth, can_wait),
+                    None if self.supports(Feature::IndependentRestores) => {
+                        (backups.untested_archive(now)?, TestDepth::Full, false)
+                    }
+                    None => return None,
+                };
                 self.may_test(application.id, service).then(|| DueTest {
                     application: application.id,
                     service: service.clone(),
-                    backup: backup.clone(),
+                    backup,
                     depth,
                     can_wait,
                 })

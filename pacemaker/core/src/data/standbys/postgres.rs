@@ -319,6 +319,18 @@ impl Transition<'_> {
         self.set_servers(id, primary, Some(record));
     }
 
+    /// Keeps a standby from taking over until it has caught up again, because its primary gets other data.
+    pub(crate) fn unpair(&mut self, id: ApplicationId) {
+        let server = self.state.applications.get(&id);
+        if let Some((mut record, primary)) =
+            server.and_then(|server| server.replication.clone().zip(server.data_node))
+        {
+            record.phase = StandbyPhase::Joining;
+            self.next_epoch(&mut record);
+            self.set_servers(id, primary, Some(*record));
+        }
+    }
+
     /// Begins to move a primary that has a standby.
     pub(crate) fn begin_switchover(
         &mut self,

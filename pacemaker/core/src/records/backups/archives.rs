@@ -1,5 +1,6 @@
 //! The archived write-ahead log of a managed PostgreSQL server.
 
+use common::api::backups::TestRestore;
 use common::api::recovery::RecoveryView;
 use common::digest::Digest;
 use common::time::Timestamp;
@@ -25,6 +26,9 @@ pub struct Archive {
     /// The object that lists the chains, for a cluster that is restored from an older state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<BackupLocation>,
+    /// The last test recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tested: Option<TestRestore>,
 }
 
 /// A base backup and the log that follows it, without a gap.

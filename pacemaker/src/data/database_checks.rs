@@ -1,0 +1,109 @@
+//! Asks the servers whether each database still exists, and ends the statements that killed processes have left there.
+
+use std::io;
+use std::time::Duration;
+
+use common::id::{ApplicationId, ServiceName};
+use common::protocol::Feature;
+use common::time::Span;
+use node::tls::wall_clock;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, RecordDropped};
+
+use super::BackupRunner;
+use super::client::result;
+use crate::duties::runner::{AttemptOutcome, Duty};
+use crate::services::Transfer;
+
+/// The time between two checks of a database. Each costs a connection.
+const INTERVAL: host::Interval = host::Interval::new("database_check", Duration::from_secs(30));
+/// The same while the database is missing, and after a failed job, whose release command may have been killed.
+const SHORT_INTERVAL: Duration = Duration::from_secs(2);
+/// The time after a failed job in which its processes have ended.
+const AFTER_FAILURE: Span = Span::seconds(15);
+
+/// The duty to check databases.
+#[derive(Clone, Debug)]
+pub(crate) struct DatabaseChecks(pub(crate) BackupRunner);
+
+/// A database, and the time until it is checked.
+type Check = (ApplicationId, ServiceName, Duration);
+
+impl Duty for DatabaseChecks {
+    type Key = Check;
+    type Task = Check;
+
+    const POLL_DELAY: Duration = Duration::from_secs(1);
+
+    fn due(&mut self, state: &State) -> Vec<(Check, Check)> {
+        let failed = state.recently_failed(AFTER_FAILURE, wall_clock());
+        let checks = state.sql_databases().map(|(application, service)| {
+            let is_urgent = failed.contains(&application) || state.is_dropped(application, service);
+            (
+                application,
+                service.clone(),
+                if is_urgent {
+                    SHORT_INTERVAL
+                } else {
+                    INTERVAL.get()
+                },
+            )
+        });
+        checks.map(|check| (check.clone(), check)).collect()
+    }
+
+    async fn attempt(&self, (application, service, delay): &mut Check) -> AttemptOutcome {
+        host::delay(*delay).await;
+        if let Err(error) = self.check(*application, service).await {
+            tracing::debug!(%application, %service, %error, "could not check a database");
+        }
+        AttemptOutcome::Done
+    }
+}
+
+impl DatabaseChecks {
+    async fn check(&self, application: ApplicationId, service: &ServiceName) -> io::Result<()> {
+        let (runner, context) = (&self.0, &self.0.context);
+        let transfer = Transfer::new(application, service, context)?;
+        if let Some(last_order) =
+            context.read(|state| state.last_order_if_idle(application, service))
+            && runner.supports(Feature::IndependentRestores)
+        {
+            let is_dropped = !transfer.has_database().await?;
+            if is_dropped != context.read(|state| state.is_dropped(application, service)) {
+                // The advised restore takes the end of the archive, which should have the last writes.
+                let key = (application, service.clone());
+                if let Err(error) = runner.archive_until(&key, context.replica.now()).await {
+                    tracing::warn!(%application, %service, %error, "could not archive the last log of a dropped database");
+                }
+                let record = RecordDropped {
+                    application,
+                    service: key.1,
+                    last_order,
+                    is_dropped,
+                };
+                runner.propose(Command::RecordDropped(record)).await?;
+            }
+        }
+        let server = context.read(|state| {
+            state
+                .applications()
+                .get(&application)?
+                .servers
+                .get(service)
+                .copied()
+        });
+        if let Some(server) = server
+            && transfer.has_unwatched_statement().await?
+        {
+            let [_, port, _] = transfer.address()?;
+            let task = runner
+                .server_command(server, &["end-abandoned", &port])
+                .await?
+                .finish()
+                .await;
+            result(&task.end, &task.errors)?;
+        }
+        Ok(())
+    }
+}
