@@ -122,7 +122,7 @@ impl TemporaryServer {
     fn start(program: PathBuf, data: PathBuf, time: &str) -> io::Result<Self> {
         fs::write(data.join("recovery.signal"), "")?;
         fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
-        let target = match position::before_drop(&program, &data, time)? {
+        let target = match position::of_time(&program, &data, time)? {
             Some(position) => format!(
                 "recovery_target_lsn={:X}/{:X}",
                 position >> 32,

@@ -1,4 +1,4 @@
-//! Finds the position in the log at which a recovery must stop, if a time is not exact enough.
+//! Finds the position in the log at which a recovery must stop.
 //!
 //! PostgreSQL replays everything up to the first commit after a time. But `DROP DATABASE` deletes the files before it
 //! commits, so on a quiet server, even a much earlier time would include the drop.
@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead as _, BufReader};
-use std::ops::ControlFlow;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -23,73 +22,70 @@ const FIRST_TIMELINE: &str = "00000001";
 enum Event {
     /// The platform has noted that it is the live one.
     Live(u32),
-    Dropped(u32),
+    Dropped {
+        oid: u32,
+        transaction: u32,
+    },
 }
 
-/// The position of the commit after which a recovery of this time must stop. None if the time itself will do.
-pub(super) fn before_drop(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
+/// The position of the last commit up to a time at which the live database existed. None if the log has no later commit,
+/// which the server will report.
+pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
     let time: DateTime = time
         .trim_end_matches('Z')
         .parse()
         .map_err(io::Error::other)?;
     let log = Log::open(program, data)?;
-    let (mut events, mut transactions) = (BTreeMap::new(), BTreeMap::new());
+    let Some(mut stop) = log.last_commit_before(|_, at| at > time)? else {
+        return Ok(None);
+    };
+    let mut events = BTreeMap::new();
     for filter in ["--rmgr=Database", "--rmgr=LogicalMessage"] {
-        log.read(filter, |record| {
-            if let Some(event) = event(record.text) {
-                events.insert(record.position, event);
-                transactions.insert(record.position, record.transaction);
-            }
-            ControlFlow::Continue(())
+        log.find(filter, |record| {
+            events.extend(event(record).map(|event| (record.position, event)));
+            record.position > stop
         })?;
-        if events.is_empty() {
-            return Ok(None);
-        }
     }
-    // Without a later commit, the log is incomplete, which the server will report.
-    let (last_commit, Some(next_commit)) = log.commits_around(|_, at| at > time)? else {
-        return Ok(None);
-    };
-    let Some(mut dropped) = choose(&events, last_commit, next_commit) else {
-        return Ok(None);
-    };
-    // The drop has overwritten the connection limit at its beginning, when no session of the database was left.
-    log.read(&format!("--xid={}", transactions[&dropped]), |first| {
-        dropped = first.position;
-        ControlFlow::Break(())
+    // A drop changes the catalog long before it deletes the files, but only after the last session has ended.
+    if let Some(transaction) = drop_of_live(events.range(..stop).map(|(_, event)| *event))
+        && let Some(beginning) = log.find(&format!("--xid={transaction}"), |_| true)?
+    {
+        stop = log
+            .last_commit_before(|position, _| position > beginning)?
+            .unwrap_or(stop);
+    }
+    // Before the end of the base backup, the files are not consistent.
+    let label = fs::read_to_string(data.join("backup_label"))?;
+    let is_own = |start: &str| label.contains(&format!("START WAL LOCATION: {} ", start.trim()));
+    let consistent = log.find("--rmgr=XLOG", |record| {
+        record.text.strip_prefix("BACKUP_END ").is_some_and(is_own)
     })?;
-    Ok(Some(
-        log.commits_around(|position, _| position > dropped)?.0,
-    ))
+    Ok(consistent.map(|consistent| stop.max(consistent)))
 }
 
-/// The drop of the live database, unless another one has replaced it by the last commit. Earlier releases did not note
-/// the live database, so in their log, this is any drop between the two commits.
-fn choose(events: &BTreeMap<u64, Event>, last_commit: u64, next_commit: u64) -> Option<u64> {
-    let (mut live, mut stop) = (None, None);
-    for (&position, &event) in events.range(..next_commit) {
+/// The transaction that has dropped the live database, unless another database has replaced it since.
+fn drop_of_live(events: impl Iterator<Item = Event>) -> Option<u32> {
+    let (mut live, mut dropping) = (None, None);
+    for event in events {
         match event {
-            Event::Live(oid) if live.is_none_or(|live| live != oid && position < last_commit) => {
-                (live, stop) = (Some(oid), None);
+            Event::Live(oid) if live != Some(oid) => (live, dropping) = (Some(oid), None),
+            Event::Dropped { oid, transaction } if live == Some(oid) => {
+                dropping = Some(transaction);
             }
-            Event::Dropped(oid) if live.map_or(position > last_commit, |live| live == oid) => {
-                stop = stop.or(Some(position));
-            }
-            Event::Live(_) | Event::Dropped(_) => {}
+            Event::Live(_) | Event::Dropped { .. } => {}
         }
     }
-    stop
+    dropping
 }
 
-fn event(text: &str) -> Option<Event> {
+fn event(
+    &Record {
+        text, transaction, ..
+    }: &Record<'_>,
+) -> Option<Event> {
     if let Some(directories) = text.strip_prefix("DROP dir ") {
-        return directories
-            .rsplit('/')
-            .next()?
-            .trim()
-            .parse()
-            .ok()
-            .map(Event::Dropped);
+        let oid = directories.rsplit('/').next()?.trim().parse().ok()?;
+        return Some(Event::Dropped { oid, transaction });
     }
     let oid = text.split('"').nth(1)?.strip_prefix(MARKER_PREFIX)?;
     oid.parse().ok().map(Event::Live)
@@ -137,29 +133,28 @@ impl Log {
         })
     }
 
-    /// The positions of the last commit that is not too late, and of the first that is.
-    fn commits_around(
+    /// The position of the commit that precedes the first late one, or 0. None if no commit is late.
+    fn last_commit_before(
         &self,
         is_late: impl Fn(u64, DateTime) -> bool,
-    ) -> io::Result<(u64, Option<u64>)> {
-        let (mut last, mut next) = (0, None);
-        self.read("--rmgr=Transaction", |Record { position, text, .. }| {
-            match commit_time(text) {
-                Some(at) if is_late(position, at) => next = Some(position),
-                Some(_) => last = position,
-                None => {}
-            }
-            next.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
+    ) -> io::Result<Option<u64>> {
+        let (mut last, mut current) = (0, 0);
+        let late = self.find("--rmgr=Transaction", |record| {
+            commit_time(record.text).is_some_and(|at| {
+                (last, current) = (current, record.position);
+                is_late(record.position, at)
+            })
         })?;
-        Ok((last, next))
+        Ok(late.map(|_| last))
     }
 
-    /// Passes on each record that an option of the program selects.
-    fn read(
+    /// The position of the first wanted record, among those that an option of the program selects.
+    fn find(
         &self,
         filter: &str,
-        mut visit: impl FnMut(Record<'_>) -> ControlFlow<()>,
-    ) -> io::Result<()> {
+        mut is_wanted: impl FnMut(&Record<'_>) -> bool,
+    ) -> io::Result<Option<u64>> {
+        let mut found = None;
         let mut reader = Command::new(&self.program)
             .arg(filter)
             .args(&self.range)
@@ -174,14 +169,15 @@ impl Log {
             .flat_map(|output| BufReader::new(output).split(b'\n'))
         {
             if let Some(record) = record(&String::from_utf8_lossy(&line?))
-                && visit(record).is_break()
+                && is_wanted(&record)
             {
+                found = Some(record.position);
                 break;
             }
         }
         // It reports the end of the log as an error, so its status says nothing.
         reader.kill()?;
-        reader.wait().map(drop)
+        reader.wait().map(|_| found)
     }
 }
 
@@ -202,45 +198,25 @@ fn record(line: &str) -> Option<Record<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use super::Event::{Dropped, Live};
     use super::*;
 
     #[test]
-    fn recovery_stops_before_a_drop_only_if_that_loses_no_commit_of_the_live_database() {
+    fn only_the_drop_of_the_live_database_counts_until_it_is_replaced() {
+        let dropped = |oid| Event::Dropped {
+            oid,
+            transaction: oid,
+        };
         let events = [
-            (5, Dropped(6)),
-            (10, Live(1)),
-            (20, Dropped(7)),
-            (30, Dropped(1)),
-            (40, Dropped(8)),
-            (50, Live(2)),
-        ]
-        .into();
+            Event::Live(1),
+            dropped(7),
+            dropped(1),
+            Event::Live(1),
+            dropped(8),
+            Event::Live(2),
+        ];
 
-        let stops = [
-            (4, 6),
-            (4, 11),
-            (12, 21),
-            (21, 22),
-            (22, 31),
-            (41, 42),
-            (42, 51),
-            (51, 52),
-        ]
-        .map(|(last, next)| choose(&events, last, next));
+        let drops = [2, 3, 5, 6].map(|count| drop_of_live(events.into_iter().take(count)));
 
-        assert_eq!(
-            stops,
-            [
-                Some(5),
-                None,
-                None,
-                None,
-                Some(30),
-                Some(30),
-                Some(30),
-                None
-            ]
-        );
+        assert_eq!(drops, [None, Some(1), Some(1), None]);
     }
 }
