@@ -39,15 +39,12 @@ impl Duty for DatabaseChecks {
         let failed = state.recently_failed(AFTER_FAILURE, wall_clock());
         let checks = state.sql_databases().map(|(application, service)| {
             let is_urgent = failed.contains(&application) || state.is_dropped(application, service);
-            (
-                application,
-                service.clone(),
-                if is_urgent {
-                    SHORT_INTERVAL
-                } else {
-                    INTERVAL.get()
-                },
-            )
+            let delay = if is_urgent {
+                SHORT_INTERVAL
+            } else {
+                INTERVAL.get()
+            };
+            (application, service.clone(), delay)
         });
         checks.map(|check| (check.clone(), check)).collect()
     }

@@ -308,9 +308,10 @@ Err(RejectionCode::Busy.with(reason))
             .into_iter()
             .flat_map(|one| one.versions.values());
         let mut instances = versions.flat_map(|version| self.instances_of(version));
-        // An instance on a dead machine must not keep a restore on shared storage waiting.
+        // An instance on a dead machine must not keep a restore on shared storage waiting. A standby has its own files.
+        let has_standby = application.is_some_and(|server| server.replication.is_some());
         let is_elsewhere = |instance: &Instance| {
-            instance.seen.state == InstanceState::Lost
+            (instance.seen.state == InstanceState::Lost || has_standby)
                 && application.is_some_and(|one| one.data_node != Some(instance.node))
         };
         instances.all(|instance| has_no_process(instance.seen.state) || is_elsewhere(instance))
