@@ -1,5 +1,7 @@
 //! Databases of applications, on servers that an administrator offers and on those of the cluster.
 
+mod aborts;
+mod accidents;
 mod activity;
 pub(crate) mod backups;
 pub(crate) mod bucket;

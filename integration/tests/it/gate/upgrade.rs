@@ -159,7 +159,12 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     prints(dev, "cron list chores", &["clean", "report"]).await?;
     prints(dev, "user list", &["laura"]).await?;
     prints(dev, "token list", &["ci"]).await?;
-    prints(dev, "service restore notes db --yes", &[]).await?;
+    let drop = "\\set own :DBNAME\n\\connect postgres\nDROP DATABASE :own WITH (FORCE);\n";
+    let dropped =
+        integration::PmOutput::with_input(&dev.config_home(), &["service", "shell", "notes"], drop)
+            .await?;
+    assert!(dropped.stdout.contains("DROP DATABASE"), "{dropped:?}");
+    prints(dev, "service restore notes db --backup 1 --yes", &[]).await?;
     answers(dev, "notes", "released").await
 }
 
