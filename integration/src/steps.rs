@@ -16,7 +16,7 @@ pub async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()> {
         .map(|_| ())
 }
 
-/// What the application answers at `/` through the router.
+/// The application's response at `/`, through the router.
 ///
 /// # Errors
 /// If it does not succeed.

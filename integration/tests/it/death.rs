@@ -322,7 +322,7 @@ mod gate {
         .await?;
         assert_eq!(body(&dev, "steady").await?, "body");
         let seen = ticks(&dev, "steady").await?.len();
-        eventually("the log goes on", || async {
+        eventually("the log continues", || async {
             (ticks(&dev, "steady").await.ok()?.len() > seen + 10).then_some(())
         })
         .await?;

@@ -84,7 +84,7 @@ async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Re
         .pm(&["user", "invite", "ada", "--format", "json"])
         .await?;
     let invited: Value = invited.success()?.json()?;
-    let invitation = invited["invitation"].as_str().context("it is told")?;
+    let invitation = invited["invitation"].as_str().context("it is printed")?;
     let input = format!("{invitation}\nfour green words\n");
     let output = log_in_with(home.path(), &[url, "--invitation"], &input).await?;
     assert!(output.failure()?.stderr.contains("has no role"));

@@ -167,7 +167,7 @@ mod gate {
             "{output}"
         );
 
-        // What her group may not do any more, she may not.
+        // She loses the rights that her group loses.
         dev.pm(&["user", "role", "group:developers", "none"])
             .await?
             .success()?;

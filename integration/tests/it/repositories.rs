@@ -581,7 +581,7 @@ mod gate {
         assert_eq!(read("/").await?.0, 404);
         assert_eq!(body(&dev, "shop").await?, "first");
 
-        // Nobody tells of its end when the repository is not connected any more.
+        // A disconnected repository does not report its end.
         hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop"))
             .await?;
         eventually("it is there again", || async {

@@ -145,7 +145,7 @@ async fn clients_are_identified_by_address_and_cannot_spoof_it() -> Result<()> {
         "user", "invite", "ada", "--role", "viewer", "--format", "json",
     ];
     let invited: Value = dev.pm(&invite).await?.success()?.json()?;
-    let invitation = invited["invitation"].as_str().context("it is told")?;
+    let invitation = invited["invitation"].as_str().context("it is printed")?;
     let home = tempfile::tempdir()?;
     let login = ["login", dev.api()?, "--invitation"];
     let input = format!("{invitation}\n{PASSWORD}\n");

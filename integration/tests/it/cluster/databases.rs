@@ -237,7 +237,7 @@ mod soak {
             .pm(&["service", "restore", "shop", "--yes"])
             .await?
             .success()?;
-        let (other, url) = eventually("the application is told of another server", || async {
+        let (other, url) = eventually("the application gets another server", || async {
             let found = server_location(&cluster).await.ok()?;
             (found.1 != url).then_some(found)
         })

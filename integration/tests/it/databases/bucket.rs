@@ -161,7 +161,7 @@ mod gate {
         let created: Value = dev.pm(&backup).await?.success()?.json()?;
         assert_eq!(created["number"], 1);
 
-        // One that was made after the copy of the state that goes on.
+        // This one is newer than the copy of the state that the cluster continues with.
         let backup_dir = root.join("backups/cluster");
         let [first] = &files(&backup_dir)?[..] else {
             anyhow::bail!("there is one object");

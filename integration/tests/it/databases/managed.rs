@@ -251,7 +251,7 @@ async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
 mod gate {
     use super::*;
 
-    /// Where nobody offers a server, the one that the manifest of 2013 asks for is the cluster's own.
+    /// Without an offer, a manifest of 2013 gets a managed server.
     #[tokio::test]
     async fn backups_are_made_and_restored() -> Result<()> {
         require(&[need::POSTGRES]);
