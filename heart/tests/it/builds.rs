@@ -83,7 +83,11 @@ async fn a_build_whose_directory_cannot_be_removed_succeeds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn equal_builds_give_equal_packages() {
     let node = Node::started().await;
-    let first = build(&node, &["echo foo > prepare.txt"]);
+    // A build's package keeps the times of its files, and the two builds may not run in the same second.
+    let first = build(
+        &node,
+        &["echo foo > prepare.txt", "touch -d @1 prepare.txt"],
+    );
     let mut second = first.clone();
     second.job = JobId(4);
     node.pacemaker.assign_builds(vec![first, second]);

@@ -247,12 +247,11 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
         admin.wait_for_nodes(count).await?;
     }
     if admin.json(&["cluster", "isolate", "show"]).await?["is_on"] == true {
-        let status = admin.pm(&["cluster", "status"]).await?.stdout;
-        assert_eq!(
-            status.matches("because it cannot isolate").count(),
-            2,
-            "{status}"
-        );
+        eventually("both hearts have reported what they lack", || async {
+            let status = admin.pm(&["cluster", "status"]).await.ok()?.stdout;
+            (status.matches("because it cannot isolate").count() == 2).then_some(())
+        })
+        .await?;
         let mut site = TestApp::site("new", "isolated")?;
         admin
             .pm(&[

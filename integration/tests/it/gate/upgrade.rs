@@ -61,10 +61,11 @@ async fn dev_data_from_the_fourth_pm_version_loads_and_keeps_working() -> Result
 #[tokio::test]
 async fn dev_data_from_the_fifth_pm_version_loads_and_keeps_working() -> Result<()> {
     require(&[need::POSTGRES]);
-    // A point lasts for a week, so the cluster starts on the day after its data was written.
+    // A point lasts for a week, so the cluster starts no later than the day after its data was written. With a clock
+    // that is ahead of the kernel's, its heart would take new control groups for abandoned ones.
     let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
     let options = DevOptions {
-        seconds_ahead: DAY_AFTER_FIFTH_RELEASE - now,
+        seconds_ahead: (DAY_AFTER_FIFTH_RELEASE - now).min(0),
         ..DevOptions::default()
     };
     let dev = DevProcess::start_with_data_of(Released::FIFTH, options).await?;

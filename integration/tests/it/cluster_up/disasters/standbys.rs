@@ -53,10 +53,12 @@ async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
             all.iter()
                 .map(|counter| counter.acknowledged.borrow().clone()),
         );
+        let before = wall_clock();
         faults
             .inject(&mut cluster, machine, Fault::PowerCut)
             .await?;
-        first_losses.get_or_insert_with(|| (wall_clock(), written));
+        // On a busy machine, the cut itself takes seconds.
+        first_losses.get_or_insert_with(|| (before.0 - 5_000..wall_clock().0 + 5_000, written));
         for_all(&all, take_over).await?;
         if machine == 3 {
             for_all(&all, async |counter| {
@@ -91,8 +93,8 @@ async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
             anyhow::bail!("both machines' data is listed: {service:#?}");
         };
         ensure!(
-            first.data_time().0.abs_diff(cut.0) < 5_000,
-            "{first:?} is not from {cut}"
+            cut.contains(&first.data_time().0),
+            "{first:?} is not from {cut:?}"
         );
 
         run_suggested(&counter.computer, command, "pm service restore").await?;
