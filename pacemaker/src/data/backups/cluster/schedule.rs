@@ -43,7 +43,7 @@ pub(crate) struct ScheduledBackups {
     pub(crate) runner: BackupRunner,
 }
 
-/// What is read again after an upload.
+/// The parts of a backup that are verified after its upload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum BackupCheck {
     State,
