@@ -1,5 +1,7 @@
 //! Jobs: work that the cluster carries out even if the client disconnects.
 
+mod released;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +38,7 @@ pub enum JobKind {
 }
 
 impl JobKind {
-    /// True for work on the data of a service. Such a job has the one step `services`.
+    /// True for work on the data of a service.
     #[must_use]
     pub const fn is_about_data(self) -> bool {
         matches!(self, Self::Backup | Self::Restore | Self::Move)
@@ -84,10 +86,16 @@ pub enum StepName {
     Manifest,
     /// Services are created, or deleted with their application.
     Services,
+    /// The data of a service, or an instance, moves to another node.
+    #[schemars(skip)]
+    Move,
     /// Prepare commands run on a builder node.
     Prepare,
     /// The built package is stored. In a deletion or a safe update, backups are made.
     Package,
+    /// Backups are made.
+    #[schemars(skip)]
+    BackUp,
     /// Release commands run, such as migrations.
     Release,
     /// Nodes are chosen for the instances.
@@ -109,10 +117,46 @@ pub enum StepName {
     Retire,
     /// Processes are stopped. In a deployment, the data of services is copied.
     Stop,
+    /// The data of services is replaced.
+    #[schemars(skip)]
+    Restore,
     /// Instances are removed from their nodes.
     Deregister,
-    /// A one-off command is running.
+    /// A one-off command is running. In a deployment, the new release is being observed.
     Run,
+    /// The cluster visits the new release, and corrects what its first start shows.
+    #[schemars(skip)]
+    Observe,
+}
+
+impl StepName {
+    /// The word that users see.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Source => "source",
+            Self::Manifest => "manifest",
+            Self::Services => "services",
+            Self::Move => "move",
+            Self::Prepare => "prepare",
+            Self::Package => "package",
+            Self::BackUp => "backup",
+            Self::Release => "release",
+            Self::Place => "place",
+            Self::Register => "register",
+            Self::Start => "start",
+            Self::Healthy => "healthy",
+            Self::Route => "route",
+            Self::Promote => "promote",
+            Self::Drain => "drain",
+            Self::Retire => "retire",
+            Self::Stop => "stop",
+            Self::Restore => "restore",
+            Self::Deregister => "deregister",
+            Self::Run => "run",
+            Self::Observe => "observe",
+        }
+    }
 }
 
 /// One step of a job.
@@ -180,13 +224,10 @@ impl Job {
         }
     }
 
-    /// True for a deployment that stops the application and backs it up, in its step `package`.
+    /// True for a deployment that stops the application and backs it up.
     #[must_use]
     pub fn is_safe_update(&self) -> bool {
-        let names = self.steps.iter().map(|step| step.name);
-        names
-            .skip_while(|name| *name != StepName::Register)
-            .any(|name| name == StepName::Package)
+        self.kind == JobKind::Deploy && self.steps.iter().any(|step| step.name == StepName::BackUp)
     }
 
     /// What remains of a job that was not completed, in words.
@@ -202,9 +243,9 @@ impl Job {
             "the service keeps the data that it had"
         } else if self.kind == JobKind::Delete {
             "nothing was deleted"
-        } else if self.kind == JobKind::Deploy && has_started(StepName::Stop) {
+        } else if self.kind == JobKind::Deploy && has_started(StepName::Restore) {
             "the release is deployed, but may lack data: `pm status` shows what is stopped, and `pm service show` the backups"
-        } else if self.is_safe_update() && has_started(StepName::Package) {
+        } else if self.is_safe_update() && has_started(StepName::BackUp) {
             "the previous release stays current: `pm status` shows when it runs again"
         } else if has_started(StepName::Release) {
             "what the job had started has been stopped, but the changes made by its release commands remain"
@@ -216,6 +257,8 @@ impl Job {
 
 /// Work that the cluster carries out even if the client disconnects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(remote = "Self")]
+#[schemars(rename = "Job")]
 pub struct Job {
     /// The ID of the job.
     pub id: JobId,

@@ -243,7 +243,7 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         text = text + &lines.join("\n") + "\n\n";
     }
     for step in &job.steps {
-        text.push_str(&step_line(job.kind, step));
+        text.push_str(&step_line(step));
         text.push('\n');
     }
     if let Some(failure) = &job.failure {

@@ -8,13 +8,12 @@ use std::time::Duration;
 use common::api::JobView;
 use common::error_line::error_line;
 use common::id::{Generation, JobId};
-use common::job::{Job, JobKind, JobState, Step, StepName};
+use common::job::{Job, JobState, Step, StepName};
 use common::time::Span;
 use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::output::variant_name;
 
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
@@ -108,7 +107,7 @@ fn failure(view: &JobView, action: &str) -> CommandError {
         format!(
             "{}step `{}` failed ({}): {}",
             cause.unwrap_or_default(),
-            step_label(view.job.kind, failure.step),
+            failure.step.label(),
             failure.code,
             failure.message
         ),
@@ -117,7 +116,7 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     .job(job);
     (error.story, error.next_steps) = (view.story.clone(), view.next_steps.clone());
     error.output.clone_from(&failure.output_tail);
-    error.failure = Some(failure.clone());
+    error.failure = Some(failure.clone().with_released_step(view.job.kind));
     error
 }
 
@@ -175,7 +174,7 @@ impl StepsShown {
         {
             if !self.ended.contains(&step.name) && !is_instant(step) {
                 self.ended.push(step.name);
-                progress.line(&step_line(view.job.kind, step));
+                progress.line(&step_line(step));
             }
         }
         if view.job.state.is_final() {
@@ -190,7 +189,7 @@ impl StepsShown {
             && self.current_step != Some(step.name)
         {
             self.current_step = Some(step.name);
-            progress.spin(&step_label(view.job.kind, step.name));
+            progress.spin(step.name.label());
         }
     }
 }
@@ -205,31 +204,17 @@ fn is_instant(step: &Step) -> bool {
 /// One line for all instant steps of a job that has ended, and the line of its failed step.
 fn closing_lines(job: &Job) -> impl Iterator<Item = String> {
     let instant = job.steps.iter().filter(|step| is_instant(step));
-    let names: Vec<String> = instant
-        .map(|step| step_label(job.kind, step.name))
-        .collect();
+    let names: Vec<&str> = instant.map(|step| step.name.label()).collect();
     let folded = (!names.is_empty()).then(|| format!("  {:<10} ok", names.join(", ")));
     let failed = job
         .steps
         .iter()
         .filter(|step| step.state == JobState::Failed);
-    folded
-        .into_iter()
-        .chain(failed.map(|step| step_line(job.kind, step)))
-}
-
-/// The name of a step for users.
-fn step_label(kind: JobKind, step: StepName) -> String {
-    match (kind, step) {
-        (JobKind::Deploy, StepName::Stop) => "data".to_owned(),
-        (JobKind::Delete | JobKind::Deploy, StepName::Package) => "backup".to_owned(),
-        _ if kind.is_about_data() => variant_name(&kind),
-        _ => variant_name(&step),
-    }
+    folded.into_iter().chain(failed.map(step_line))
 }
 
 /// A finished step, with its duration.
-pub(crate) fn step_line(kind: JobKind, step: &Step) -> String {
+pub(crate) fn step_line(step: &Step) -> String {
     let mark = match step.state {
         JobState::Succeeded => "ok",
         JobState::Failed => "FAILED",
@@ -241,7 +226,7 @@ pub(crate) fn step_line(kind: JobKind, step: &Step) -> String {
         (Some(started), Some(ended)) => ended.since(started).rounded(),
         (Some(_) | None, _) => String::new(),
     };
-    format!("  {:<10} {mark:<8}{took}", step_label(kind, step.name))
+    format!("  {:<10} {mark:<8}{took}", step.name.label())
         .trim_end()
         .to_owned()
 }
@@ -353,9 +338,6 @@ mod tests {
             started: Some(Timestamp(100)),
             ended: Some(Timestamp(142)),
         };
-        assert_eq!(
-            step_line(JobKind::Deploy, &step),
-            "  healthy    ok      42ms"
-        );
+        assert_eq!(step_line(&step), "  healthy    ok      42ms");
     }
 }

@@ -57,7 +57,10 @@ pub(super) async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, 
 /// The phase that a step belongs to. Users do not need to know the scheduler's steps.
 const fn phase(kind: JobKind, step: StepName) -> &'static str {
     match (kind, step) {
-        (JobKind::Delete | JobKind::Deploy, StepName::Package) => "Backup",
+        (_, StepName::BackUp) => "Backup",
+        (_, StepName::Restore) => "Restore",
+        (_, StepName::Move) => "Move",
+        (_, StepName::Observe) => "Visit",
         (JobKind::Deploy, StepName::Services)
         | (_, StepName::Source | StepName::Manifest | StepName::Prepare | StepName::Package) => {
             "Build"

@@ -21,7 +21,6 @@ use super::checks::check_idle;
 use crate::limits::DELETED_APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal, VersionTarget};
-use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -51,7 +50,7 @@ impl LogCommand for DeleteApplication {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = self.check(change.state)?;
         let has_backups = change.by.is_some() && change.state.check_final_backups(application)?;
-        self.begin(change, has_backups.then_some(FINAL_BACKUP_STEP))
+        self.begin(change, has_backups.then_some(StepName::BackUp))
     }
 }
 

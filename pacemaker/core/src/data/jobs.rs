@@ -20,8 +20,16 @@ use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The only step. Released clients could not read a new kind of step.
-const STEP: StepName = StepName::Services;
+/// The only step of a job on data.
+fn only_step(kind: JobKind) -> StepName {
+    if kind == JobKind::Backup {
+        StepName::BackUp
+    } else if kind == JobKind::Move {
+        StepName::Move
+    } else {
+        StepName::Restore
+    }
+}
 
 impl State {
     /// The running job of an order, or without a number, of a recovery.
@@ -160,7 +168,7 @@ impl Transition<'_> {
                 || job.kind != JobKind::Backup
                 || !job.state.is_final()
         });
-        if let Outcome::Job { job, .. } = self.add_job(kind, target, &[STEP]) {
+        if let Outcome::Job { job, .. } = self.add_job(kind, target, &[only_step(kind)]) {
             self.start_steps(job);
             let orders = ServiceReference {
                 application: id,
@@ -190,9 +198,10 @@ impl Transition<'_> {
             } else {
                 JobState::Failed
             };
-            let failure = result
-                .err()
-                .map(|message| JobFailure::new(STEP, "service_failed", message));
+            let step = self.state.job(id).map(|job| only_step(job.kind));
+            let failure = step.zip(result.err());
+            let failure =
+                failure.map(|(step, message)| JobFailure::new(step, "service_failed", message));
             self.state.data_jobs.remove(&id);
             self.end_run(id, state, failure);
         }

@@ -19,7 +19,7 @@ use crate::jobs::waiting_step;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::Application;
 use crate::records::definitions::{DataSource, DataTransfer, TransferStage};
-use crate::records::jobs::{DATA_STEP, JobRecord};
+use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
 use crate::state::State;
@@ -192,7 +192,7 @@ impl Transition<'_> {
                 .job
                 .steps
                 .retain(|step| step.name != StepName::Release || meanwhile == Stopped::Background);
-            record.job.steps.push(waiting_step(DATA_STEP));
+            record.job.steps.push(waiting_step(StepName::Restore));
         }
     }
 
@@ -200,7 +200,7 @@ impl Transition<'_> {
     pub(crate) fn advance_transfers(&mut self) {
         for (id, mut transfer) in self.state.transfers.clone() {
             let result = match self.state.jobs.get(&transfer.job).and_then(JobRecord::step) {
-                Some(DATA_STEP) => self
+                Some(StepName::Restore) => self
                     .copy_data(id, &mut transfer)
                     .and_then(|()| self.complete(id, &transfer)),
                 Some(_) => continue,
@@ -351,7 +351,7 @@ impl Transition<'_> {
             .job(transfer.job)
             .is_some_and(|job| !job.state.is_final())
         {
-            let failure = JobFailure::new(DATA_STEP, "service_failed", message);
+            let failure = JobFailure::new(StepName::Restore, "service_failed", message);
             self.end_and_undo(transfer.job, Some(failure));
         }
         let restoring = transfer

@@ -21,7 +21,7 @@ use crate::limits::VERSIONS_PER_APPLICATION_MAX;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::health::PageCheck;
-use crate::records::jobs::{BACKUP_STEP, JobRecord};
+use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::updates::{Update, UpdateStage};
 use crate::state::State;
@@ -135,7 +135,7 @@ impl Transition<'_> {
             }
             UpdateStage::Preparing => {
                 let has_pages = application.page_check != Some(PageCheck::BeforeSwitch);
-                wait_until(step == Some(BACKUP_STEP) && has_pages)?;
+                wait_until(step == Some(StepName::BackUp) && has_pages)?;
                 UpdateStage::Waiting
             }
             UpdateStage::Waiting => {
@@ -215,7 +215,7 @@ impl Transition<'_> {
             self.add_to_failure(update, &text);
         } else {
             let failure = JobFailure::new(
-                BACKUP_STEP,
+                StepName::BackUp,
                 "backup_failed",
                 format!("could not back up the data before the update: {reason}"),
             );

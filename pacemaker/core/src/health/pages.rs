@@ -15,7 +15,6 @@ use crate::instances::{Level, has_reached};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::health::PageCheck;
-use crate::records::jobs::BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
@@ -139,7 +138,7 @@ impl State {
         );
         let waiting = match (&stage, record.step()?) {
             // In a safe update, the current release stops in the earlier of these steps.
-            (PageCheck::BeforeSwitch, BACKUP_STEP | StepName::Healthy) => None,
+            (PageCheck::BeforeSwitch, StepName::BackUp | StepName::Healthy) => None,
             (PageCheck::AfterHandover(types), StepName::Promote) => Some(types),
             _ => return None,
         };

@@ -1,12 +1,11 @@
 //! Aborting a job.
 
 use common::id::JobId;
-use common::job::{JobKind, JobState};
+use common::job::{JobKind, JobState, StepName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
 use crate::state::State;
@@ -65,7 +64,7 @@ impl LogCommand for AbortJob {
                     "job {id} stops processes and cannot be undone: start the release again when the job has ended"
                 ));
             }
-            JobKind::Delete if record.step() == Some(FINAL_BACKUP_STEP) => {
+            JobKind::Delete if record.step() == Some(StepName::BackUp) => {
                 change.end_and_undo(id, None);
                 return Ok(Outcome::Done);
             }

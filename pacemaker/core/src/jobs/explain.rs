@@ -63,7 +63,7 @@ impl State {
             record.job.id,
             describe_kind(record.job.kind),
             record.job.version_number,
-            describe_step(failure.step),
+            failure.step.label(),
             failure.message
         )];
         lines.extend(self.describe_output(&record.job, failure));
@@ -97,14 +97,11 @@ impl State {
         );
         match (job.state, record.step(), &job.failure) {
             (JobState::Failed, _, Some(failure)) => {
-                format!(
-                    "{subject} failed at the step `{}`",
-                    describe_step(failure.step)
-                )
+                format!("{subject} failed at the step `{}`", failure.step.label())
             }
             (JobState::Succeeded, _, _) => format!("{subject} succeeded"),
             (JobState::Aborted, _, _) => format!("{subject} was aborted and undone"),
-            (_, Some(step), _) => format!("{subject} is at the step `{}`", describe_step(step)),
+            (_, Some(step), _) => format!("{subject} is at the step `{}`", step.label()),
             (_, _, _) => format!("{subject} is running"),
         }
     }
@@ -197,27 +194,5 @@ fn describe_kind(kind: JobKind) -> &'static str {
         JobKind::Backup => "backup",
         JobKind::Restore => "restore",
         JobKind::Move => "move",
-    }
-}
-
-pub(crate) fn describe_step(step: StepName) -> &'static str {
-    match step {
-        StepName::Source => "source",
-        StepName::Run => "run",
-        StepName::Manifest => "manifest",
-        StepName::Services => "services",
-        StepName::Prepare => "prepare",
-        StepName::Package => "package",
-        StepName::Release => "release",
-        StepName::Place => "place",
-        StepName::Register => "register",
-        StepName::Start => "start",
-        StepName::Healthy => "healthy",
-        StepName::Route => "route",
-        StepName::Promote => "promote",
-        StepName::Drain => "drain",
-        StepName::Retire => "retire",
-        StepName::Stop => "stop",
-        StepName::Deregister => "deregister",
     }
 }

@@ -7,7 +7,7 @@ use common::protocol::Feature;
 
 use crate::limits::{JOBS_MAX, JOBS_PER_APPLICATION_MAX};
 use crate::records::applications::{Application, VersionTarget};
-use crate::records::jobs::{DATA_STEP, JobRecord};
+use crate::records::jobs::JobRecord;
 use crate::records::outcome::Outcome;
 use crate::state::State;
 use crate::transition::Transition;
@@ -234,7 +234,7 @@ impl State {
         let mut steps = record.job.steps.iter();
         self.supports(Feature::Definitions)
             && (record.job.kind == JobKind::Start
-                || steps.any(|step| step.name == DATA_STEP && step.started.is_some()))
+                || steps.any(|step| step.name == StepName::Restore && step.started.is_some()))
     }
 
     /// True if an application's job concerns this version, or all of them.

@@ -22,7 +22,7 @@ use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
-use crate::records::jobs::{BACKUP_STEP, DATA_STEP, FINAL_BACKUP_STEP, JobRecord};
+use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
@@ -69,16 +69,23 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::Drain, JobKind::Delete) => &stop::Abandon,
         (StepName::Drain, _) => &switch::Drain,
         (StepName::Retire, _) => &switch::Retire,
-        (DATA_STEP, JobKind::Deploy) => &services::CopyData,
+        (StepName::Restore, _) => &services::CopyData,
         (StepName::Stop, _) => &stop::Stop,
         (StepName::Deregister, JobKind::Delete) => &stop::AwaitRemoval,
         (StepName::Deregister, _) => &stop::Deregister,
         (StepName::Services, JobKind::Delete) => &services::Remove,
         (StepName::Services, _) => &services::Provide,
-        (FINAL_BACKUP_STEP, JobKind::Delete) => &services::BackUp,
-        (BACKUP_STEP, JobKind::Deploy) => &services::BackUpFirst,
+        (StepName::BackUp, JobKind::Delete) => &services::BackUp,
+        (StepName::BackUp, _) => &services::BackUpFirst,
         (StepName::Run, _) => &run::Run,
-        (StepName::Source | StepName::Manifest | StepName::Package, _) => &NoOpStep,
+        (
+            StepName::Source
+            | StepName::Manifest
+            | StepName::Package
+            | StepName::Move
+            | StepName::Observe,
+            _,
+        ) => &NoOpStep,
     }
 }
 

@@ -11,12 +11,6 @@ use super::services::ServiceReference;
 use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::settings::Sealed;
 
-/// The step of a deletion that makes final backups. Released clients could not read a job with a new kind of step.
-pub(crate) const FINAL_BACKUP_STEP: StepName = StepName::Package;
-
-/// The step of a safe update that stops the application and backs it up. Released clients could not read a new kind.
-pub(crate) const BACKUP_STEP: StepName = FINAL_BACKUP_STEP;
-
 /// Changes the steps of a deployment so that all slow work is done before the application stops.
 pub(crate) fn add_backup_step(steps: &mut Vec<StepName>) {
     let release = steps
@@ -25,7 +19,7 @@ pub(crate) fn add_backup_step(steps: &mut Vec<StepName>) {
         .find(|step| *step == StepName::Release);
     steps.retain(|step| *step != StepName::Release);
     let start = steps.partition_point(|step| *step < StepName::Start);
-    steps.splice(start..start, [BACKUP_STEP].into_iter().chain(release));
+    steps.splice(start..start, [StepName::BackUp].into_iter().chain(release));
 }
 
 /// A job, and what is needed to undo it.
@@ -96,6 +90,3 @@ pub(crate) struct DataJob {
     /// The number of the order; none for a point-in-time recovery.
     pub(crate) order: Option<u64>,
 }
-
-/// The step of a deployment that copies data. Released clients could not read a new kind of step.
-pub(crate) const DATA_STEP: StepName = StepName::Stop;

@@ -14,7 +14,6 @@ use super::Source;
 use crate::limits::OFFERS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::{Offer, Offers};
 use crate::state::State;
@@ -281,7 +280,7 @@ impl State {
             let mut wanted = versions.flat_map(|version| &version.spec.services);
             let is_removing = self.running_job(application).is_some_and(|record| {
                 let needs_server =
-                    matches!(record.step(), Some(FINAL_BACKUP_STEP | StepName::Services));
+                    matches!(record.step(), Some(StepName::BackUp | StepName::Services));
                 record.job.kind == JobKind::Delete && needs_server
             });
             !is_removing && (application.services.iter().any(uses_offer) || wanted.any(uses_offer))

@@ -219,7 +219,7 @@ fn usual_fix(
         _ if change.is_some_and(|change| !crate::labels::changed_variables(change).is_empty()) => {
             ("Edit the variables", "/variables")
         }
-        StepName::Services | StepName::Package => ("Open Data", "/data"),
+        StepName::Services | StepName::BackUp | StepName::Restore => ("Open Data", "/data"),
         _ if change.is_some()
             || ["launch_failed", "not_listening", "unhealthy"].contains(&failure.code.as_str()) =>
         {

@@ -8,7 +8,7 @@
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, ServiceName};
-use common::job::{JobFailure, JobKind};
+use common::job::{JobFailure, JobKind, StepName};
 use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,6 @@ use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupOrder, Backups, FinalBackup};
-use crate::records::jobs::FINAL_BACKUP_STEP;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::text::truncate;
@@ -145,12 +144,12 @@ impl Transition<'_> {
         };
         let job = self.state.running_job(application);
         let job = job
-            .filter(|job| job.job.kind == JobKind::Delete && job.step() == Some(FINAL_BACKUP_STEP));
+            .filter(|job| job.job.kind == JobKind::Delete && job.step() == Some(StepName::BackUp));
         let Some(job) = job.filter(|_| self.state.can_back_up(id, service)) else {
             return;
         };
         let failure = JobFailure::new(
-            FINAL_BACKUP_STEP,
+            StepName::BackUp,
             "backup_failed",
             format!(
                 "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",

@@ -56,7 +56,6 @@ pub(crate) struct BackUpFirst;
 
 impl StepLogic for BackUpFirst {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        // Deployments of the first protocol version have this step too.
         let (state, application) = (context.state, context.application);
         let has_servers = |version: &Version| {
             let types = version.spec.instance_types.iter();

@@ -116,7 +116,7 @@ fn nothing_is_deleted_if_the_final_backup_fails_or_is_aborted() {
     record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
 
     let failure = world.job(failed).failure.clone().unwrap();
-    assert_eq!(failure.step, StepName::Package);
+    assert_eq!(failure.step, StepName::BackUp);
     assert!(
         failure
             .message

@@ -1,0 +1,108 @@
+//! The stored and sent form of a job, which has only the names of steps that the first release knew.
+//!
+//! Released programs cannot read other names. So each later step is written as one that its kind of job does not have
+//! in that place, and is recognized again when it is read.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Job, JobFailure, JobKind, StepName};
+
+/// Each later step, with a kind of job that has it, and its released name there.
+const RELEASED_NAMES: [(StepName, JobKind, StepName); 8] = [
+    (StepName::BackUp, JobKind::Backup, StepName::Services),
+    (StepName::BackUp, JobKind::Delete, StepName::Package),
+    (StepName::BackUp, JobKind::Deploy, StepName::Package),
+    (StepName::BackUp, JobKind::Restore, StepName::Package),
+    (StepName::Restore, JobKind::Restore, StepName::Services),
+    (StepName::Restore, JobKind::Deploy, StepName::Stop),
+    (StepName::Move, JobKind::Move, StepName::Services),
+    (StepName::Observe, JobKind::Deploy, StepName::Run),
+];
+
+fn released_name(kind: JobKind, step: StepName) -> StepName {
+    let mut rows = RELEASED_NAMES.iter();
+    let row = rows.find(|row| (row.0, row.1) == (step, kind));
+    row.map_or(step, |(_, _, released)| *released)
+}
+
+fn true_name(kind: JobKind, released: StepName) -> StepName {
+    let mut rows = RELEASED_NAMES.iter();
+    let row = rows.find(|row| (row.2, row.1) == (released, kind));
+    row.map_or(released, |(step, _, _)| *step)
+}
+
+impl JobFailure {
+    /// The failure as it is printed for programs outside of its job, which has this kind.
+    #[must_use]
+    pub fn with_released_step(mut self, kind: JobKind) -> Self {
+        self.step = released_name(kind, self.step);
+        self
+    }
+}
+
+impl Job {
+    fn rename_steps(&mut self, rename: impl Fn(StepName) -> StepName) {
+        let names = self.steps.iter_mut().map(|step| &mut step.name);
+        for name in names.chain(self.failure.iter_mut().map(|failure| &mut failure.step)) {
+            *name = rename(*name);
+        }
+    }
+}
+
+impl Serialize for Job {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut job = self.clone();
+        job.rename_steps(|step| released_name(self.kind, step));
+        Self::serialize(&job, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Job {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut job = Self::deserialize(deserializer)?;
+        let kind = job.kind;
+        // Deployments of the first protocol version really have a step `package`, and none of the later ones.
+        if job.steps.iter().all(|step| step.name != StepName::Source) {
+            job.rename_steps(|released| true_name(kind, released));
+        }
+        Ok(job)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn written(kind: JobKind, steps: &[StepName]) -> Value {
+        let step = |name| json!({"name": name, "state": "failed", "started": null, "ended": null});
+        json!({
+            "id": 1, "kind": kind, "application": 1, "version": 1, "version_number": 1, "state": "failed",
+            "created": 0, "finished": null, "steps": Vec::from_iter(steps.iter().map(step)),
+            "failure": JobFailure::new(steps[0], "code", String::new()),
+        })
+    }
+
+    #[test]
+    fn later_steps_are_read_from_their_released_names_and_written_as_them() {
+        for (step, kind, released) in RELEASED_NAMES {
+            let written = written(kind, &[released]);
+
+            let job: Job = serde_json::from_value(written.clone()).unwrap();
+
+            assert_eq!(job.steps[0].name, step);
+            assert_eq!(job.failure.as_ref().unwrap().step, step);
+            assert_eq!(json!(job), written);
+        }
+    }
+
+    #[test]
+    fn deployment_of_the_first_release_is_not_taken_for_a_safe_update() {
+        let written = written(JobKind::Deploy, &[StepName::Source, StepName::Package]);
+
+        let job: Job = serde_json::from_value(written).unwrap();
+
+        assert!(!job.is_safe_update());
+    }
+}
