@@ -39,6 +39,7 @@ use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordBackup};
 use pacemaker_core::data::DueBackup;
+use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_raft::Proposer;
 use tokio::sync::oneshot;
@@ -113,7 +114,13 @@ impl Duty for BackupRunner {
         let wanted = state.wanted_backups().into_iter();
         let pending = wanted.map(|due| {
             let (order, service) = (&due.order, due.service.clone());
-            let is_second = order.moves.is_some() && order.restore.is_some();
+            let is_second = matches!(
+                order.kind,
+                OrderKind::Move {
+                    packed: Some(_),
+                    ..
+                }
+            );
             let key = (due.application, service, order.order, is_second);
             let pending = PendingOrder {
                 is_half_done: order.is_switching(),
@@ -133,7 +140,7 @@ impl Duty for BackupRunner {
             // If the note about a step of a move took long to commit, that step must not be repeated.
             let order = state.pending_order(due.application, &due.service, due.order.order);
             order
-                .is_none_or(|order| order.moves != due.order.moves)
+                .is_none_or(|order| order.moves() != due.order.moves())
                 .then_some(())
         };
         let outcome = tokio::select! {
@@ -145,16 +152,15 @@ impl Duty for BackupRunner {
         outcome = contain(self.execute((due, &mut pending.tried))) => outcome.flatten(),
         };
         let failure = outcome.as_ref().err().map(io::Error::kind);
-        let swaps =
-            (due.order.restore.is_some() && due.order.copy.is_none()) || due.order.import.is_some();
+
         pending.is_half_done = match failure {
             // Waiting for a machine that died during a backup would block the restore on another one.
-            _ if !swaps || due.order.moves.is_some() => false,
+            _ if !due.order.replaces_data() => false,
             Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut) => pending.is_half_done,
             failure => failure == Some(io::ErrorKind::Interrupted),
         };
         // An application that has moved was already started often enough.
-        let has_arrived = due.order.moves.is_some_and(|moves| moves.has_arrived);
+        let has_arrived = due.order.moves().is_some_and(|moves| moves.has_arrived);
         let is_final = has_arrived || failure == Some(io::ErrorKind::StorageFull);
         let may_repeat = pending.tries < TRIES && !is_final;
         match outcome {
@@ -247,18 +253,19 @@ impl BackupRunner {
         ) = (&attempt.0.order, &*self.permits);
         self.empty_broken_server(attempt.0).await?;
         self.ready(attempt.0).await?;
-        if let Some(moves) = order.moves {
-            with_permit(restores, Box::pin(self.move_files(attempt, moves))).await
-        } else if let Some(object) = &order.adopts {
-            with_permit(restores, self.adopt(&object.place))
+        match &order.kind {
+            OrderKind::BackUp(_) => with_permit(backups, self.create_backup(attempt))
                 .await
-                .map(Some)
-        } else if order.restore.is_some() || order.import.is_some() {
-            with_permit(restores, self.restore(attempt)).await
-        } else {
-            with_permit(backups, self.create_backup(attempt))
+                .map(Some),
+            OrderKind::Adopt(object) => with_permit(restores, self.adopt(&object.place))
                 .await
-                .map(Some)
+                .map(Some),
+            OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => {
+                with_permit(restores, self.restore(attempt)).await
+            }
+            OrderKind::Move { moves, .. } => {
+                with_permit(restores, Box::pin(self.move_files(attempt, *moves))).await
+            }
         }
     }
 

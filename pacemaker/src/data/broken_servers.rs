@@ -31,7 +31,7 @@ impl BackupRunner {
             order: due.order.order,
         };
         // An earlier restore may still be giving the files back.
-        if due.order.restore.is_some() {
+        if due.order.source().is_some() {
             let has_ended = |state: &State| {
                 (!state.is_swapping_server(due.application, &due.service)).then_some(())
             };
@@ -40,7 +40,7 @@ impl BackupRunner {
                 .unwrap_or_default();
         }
         let files = self.context.read(|state| state.replaceable_files(&command));
-        let Some((files, backup)) = files.zip(due.order.restore.as_ref()) else {
+        let Some((files, backup)) = files.zip(due.order.source()) else {
             return Ok(());
         };
         let observed = tokio::time::timeout(

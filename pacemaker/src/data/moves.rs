@@ -48,12 +48,12 @@ impl BackupRunner {
         if moves.is_takeover {
             return self.take_over(due, moves).await.map(|()| None);
         }
-        if due.order.restore.is_none() && self.can_stream(moves).await? {
+        if due.order.source().is_none() && self.can_stream(moves).await? {
             return self.stream_move(due, moves).await.map(|()| None);
         }
         // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
         self.switch(due).await?;
-        if let Some(packed) = &due.order.restore {
+        if let Some(packed) = due.order.source() {
             return self
                 .feed_backup(attempt, &["unpack"], packed)
                 .await
@@ -124,7 +124,7 @@ impl BackupRunner {
     pub(super) async fn abandon_move(&self, due: &DueBackup) {
         if let Some(moves) = due
             .order
-            .moves
+            .moves()
             .filter(|moves| !moves.has_arrived && moves.standby.is_none())
         {
             let outcome = self.run_on_target(ends_of(due, moves), "receive").await;

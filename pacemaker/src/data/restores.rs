@@ -19,6 +19,7 @@ use common::size::ByteSize;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::data::DueBackup;
+use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
 use super::gzip::compress;
@@ -40,7 +41,7 @@ impl BackupRunner {
         &self,
         (due, tried): Attempt<'_>,
     ) -> io::Result<Option<StoredObject>> {
-        let (mut keep, backup) = (due.order.order, due.order.restore.as_ref());
+        let (mut keep, backup) = (due.order.order, due.order.source());
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.supports(Feature::ReplacedData);
         if backup.is_some() && !self.is_loaded(due) {
@@ -50,7 +51,7 @@ impl BackupRunner {
             self.feed_backup((due, tried), &["restore"], backup).await?;
             return Ok(None);
         }
-        if let Some(backup) = backup.filter(|_| due.order.copy.is_some()) {
+        if let Some(backup) = backup.filter(|_| matches!(due.order.kind, OrderKind::Copy { .. })) {
             self.load((due, tried), &transfer, backup).await?;
             let size = backup.restored_size.unwrap_or(backup.content.size);
             return Ok(Some(replaced_object(size, keep, false)));
@@ -58,7 +59,7 @@ impl BackupRunner {
         if let Some(backup) = backup.filter(|_| transfer.is_directory()) {
             return self.restore_directory((due, tried), backup).await;
         }
-        let (from, is_part) = match (backup, due.order.import) {
+        let (from, is_part) = match (backup, due.order.import()) {
             (Some(backup), _) => match backup.place {
                 BackupLocation::Beside { order, .. } if backup.copy.is_some() => {
                     // This continues the restore that made the copy. If it fails, the next attempt finds what it left.
@@ -237,13 +238,12 @@ impl BackupRunner {
 
     /// Deletes what a failed restore or import has loaded. For directories, `Discards` does that.
     pub(super) async fn clean_up(&self, due: &DueBackup) {
-        let is_restore = due.order.restore.is_some() && due.order.moves.is_none();
-        if !is_restore && due.order.import.is_none() {
+        if !due.order.loads_backup() && !due.order.replaces_data() {
             return;
         }
         let deleted = async {
             let transfer = Transfer::new(due.application, &due.service, &self.context)?;
-            for number in [due.order.order].into_iter().chain(due.order.import) {
+            for number in [due.order.order].into_iter().chain(due.order.import()) {
                 transfer.discard(SideDatabase::Loaded(number)).await?;
             }
             Ok::<(), io::Error>(())

@@ -9,7 +9,7 @@ use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
 use pacemaker_core::data::DueBackup;
-use pacemaker_core::records::backups::OrderStage;
+use pacemaker_core::records::backups::orders::OrderStage;
 use pacemaker_raft::Replica;
 use tokio::sync::Semaphore;
 
@@ -59,7 +59,7 @@ impl BackupRunner {
     /// Resolves when an order can begin.
     pub(super) async fn ready(&self, due: &DueBackup) -> io::Result<()> {
         let replica = &self.context.replica;
-        let is_restore = due.order.restore.is_some() && due.order.moves.is_none();
+        let is_restore = due.order.loads_backup();
         replica
             .wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(()))
             .await;
@@ -81,7 +81,7 @@ impl BackupRunner {
     pub(super) async fn switch(&self, due: &DueBackup) -> io::Result<()> {
         let (application, service, order) = (due.application, &due.service, due.order.order);
         let replica = &self.context.replica;
-        let mut holds = due.order.moves.is_some();
+        let mut holds = due.order.moves().is_some();
         if self.supports(Feature::DataJobs) {
             self.propose(Command::RecordLoaded(RecordLoaded::of(due)))
                 .await?;
@@ -97,7 +97,7 @@ impl BackupRunner {
             let node = replica.read(|state| state.applications().get(&application)?.data_node);
             self.await_stopped(
                 application,
-                due.order.moves.map(|moves| moves.from).or(node),
+                due.order.moves().map(|moves| moves.from).or(node),
             )
             .await?;
         }

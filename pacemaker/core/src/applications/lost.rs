@@ -217,7 +217,7 @@ impl State {
     fn is_restoring(&self, application: &Application, service: &ServiceName) -> bool {
         let backups = application.backups.get(service);
         let wanted = backups.and_then(|backups| backups.wanted.as_ref());
-        wanted.is_some_and(|wanted| wanted.restore.is_some())
+        wanted.is_some_and(|wanted| wanted.source().is_some())
     }
 
     /// Every lost directory, with its application and the node that had it.

@@ -10,7 +10,8 @@ use common::public_url::RouterPorts;
 
 use super::addresses::Addresses;
 use crate::records::applications::{Application, Version};
-use crate::records::backups::{BackupOrder, Backups};
+use crate::records::backups::Backups;
+use crate::records::backups::orders::BackupOrder;
 use crate::records::instances::Instance;
 use crate::state::State;
 

@@ -32,7 +32,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupLocation, BackupOrder};
+use crate::records::backups::orders::{BackupOrder, OrderKind};
+use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::services::ServiceReference;
 use crate::state::State;
@@ -114,27 +115,24 @@ impl LogCommand for OrderBackup {
             state.check_backed_up(known, service)?;
         }
         state.check_not_moving(known, service)?;
-        let mut order = BackupOrder::default();
-        match *task {
-            BackupTask::Make => {}
-            BackupTask::MakeFor(occasion) => order.occasion = Some(occasion),
-            BackupTask::Restore(number) => {
-                order.restore = Some(match of {
-                    Some(of) => state.backup_of_other(known, service, of, number)?,
-                    None if number.is_none() => state.default_source(known, service)?,
-                    None => state.backup(*application, service, number)?,
-                });
-            }
-            BackupTask::Import(number) => order.import = Some(number),
-        }
+        let order = match *task {
+            BackupTask::Make => BackupOrder::backup(0),
+            BackupTask::MakeFor(occasion) => BackupOrder::new(OrderKind::BackUp(Some(occasion))),
+            BackupTask::Restore(number) => BackupOrder::restore(match of {
+                Some(of) => state.backup_of_other(known, service, of, number)?,
+                None if number.is_none() => state.default_source(known, service)?,
+                None => state.backup(*application, service, number)?,
+            }),
+            BackupTask::Import(number) => BackupOrder::new(OrderKind::Import(number)),
+        };
         // Only a stored backup can replace lost data. A new backup would be empty, and could displace a good one.
-        if !order.restore.as_ref().is_some_and(Backup::is_stored) {
+        if !order.source().is_some_and(Backup::is_stored) {
             state.check_not_lost(known, service)?;
         }
         if !known.is_new_order(service, &order)? {
             return Ok(Outcome::Done);
         }
-        if order.restore.is_some() {
+        if order.loads_backup() {
             state.check_restorable(known, service)?;
             change.place_lost_data(*application, service)?;
         }
@@ -154,14 +152,11 @@ impl Application {
         let Some(wanted) = backups.and_then(|backups| backups.wanted.as_ref()) else {
             return Ok(true);
         };
-        let repeated = BackupOrder {
-            order: wanted.order,
-            by: wanted.by.clone(),
-            stage: wanted.stage,
-            server_order: wanted.server_order,
-            ..order.clone()
-        };
-        if repeated == *wanted {
+        let mut kind = wanted.kind.clone();
+        if let OrderKind::Restore { server_order, .. } = &mut kind {
+            *server_order = None;
+        }
+        if (&kind, wanted.set) == (&order.kind, order.set) {
             return Ok(false);
         }
         let action = wanted.describe();
@@ -203,21 +198,12 @@ impl Transition<'_> {
 }
 
 impl BackupOrder {
-    fn describe(&self) -> &'static str {
-        match (&self.restore, self.import) {
-            (Some(_), _) => "a backup is being restored",
-            (None, Some(_)) => "an import is being moved into place",
-            (None, None) => "a backup is being made",
-        }
-    }
-
-    /// The action, as the API shows it.
-    pub(crate) fn task(&self) -> OrderView {
-        match (&self.moves, &self.restore, self.import) {
-            (Some(_), _, _) => OrderView::Move,
-            // Older clients know no other value.
-            (None, Some(_), _) | (None, None, Some(_)) => OrderView::Restore,
-            (None, None, None) => OrderView::BackUp,
+    const fn describe(&self) -> &'static str {
+        match self.kind {
+            OrderKind::BackUp(_) | OrderKind::Adopt(_) => "a backup is being made",
+            OrderKind::Restore { .. } | OrderKind::Copy { .. } => "a backup is being restored",
+            OrderKind::Import(_) => "an import is being moved into place",
+            OrderKind::Move { .. } => "its files are being moved",
         }
     }
 }

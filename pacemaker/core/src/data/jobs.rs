@@ -3,7 +3,6 @@
 //! The work itself is an order (`backups`) or a recovery. Its job runs next to the application's deployments, and ends
 //! when the work has ended, in whichever way.
 
-use common::api::backups::BackupReason;
 use common::api::services::OrderView;
 use common::id::{ApplicationId, JobId, NodeId, ServiceName};
 use common::job::{JobFailure, JobKind, JobState, StepName};
@@ -13,7 +12,7 @@ use super::backups::DueBackup;
 use super::backups::results::RecordBackup;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::VersionTarget;
-use crate::records::backups::BackupOrder;
+use crate::records::backups::orders::BackupOrder;
 use crate::records::jobs::{DataJob, JobRecord};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::ServiceReference;
@@ -224,7 +223,7 @@ impl Transition<'_> {
             return Ok(Outcome::Done);
         }
         let due = self.state.order_of_job(job);
-        let is_late = due.as_ref().is_some_and(|due| match due.order.moves {
+        let is_late = due.as_ref().is_some_and(|due| match due.order.moves() {
             Some(moves) => moves.has_arrived && self.state.has_running_instance(due.application),
             None => due.order.is_switching(),
         });
@@ -265,7 +264,7 @@ impl Transition<'_> {
             .filter_map(|job| self.state.order_of_job(job));
         let orders = orders.filter(|due| {
             // If a final backup fails after the loss, the deletion continues.
-            due.order.occasion != Some(BackupReason::Deletion)
+            !due.order.is_final_backup()
                 && self
                     .state
                     .node_of_data(due.application, &due.service)
@@ -286,7 +285,7 @@ impl Transition<'_> {
         {
             backups
                 .discarded
-                .insert(order.import.unwrap_or(order.order));
+                .insert(order.import().unwrap_or(order.order));
         }
     }
 }

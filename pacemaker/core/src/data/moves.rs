@@ -23,7 +23,8 @@ use crate::instances::{Level, has_no_process, has_reached, keeps_failing};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
-use crate::records::backups::{Backup, BackupOrder};
+use crate::records::backups::Backup;
+use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Move;
@@ -345,11 +346,14 @@ impl RecordBackup {
                 application.is_held = false;
                 let backups = application.backups.get_mut(&self.service);
                 if let Some(wanted) = backups.and_then(|backups| backups.wanted.as_mut()) {
-                    wanted.restore = None;
-                    wanted.moves = Some(Move {
+                    let moves = Move {
                         has_arrived: true,
                         ..moves
-                    });
+                    };
+                    wanted.kind = OrderKind::Move {
+                        moves,
+                        packed: None,
+                    };
                 }
             }
             return;
@@ -367,7 +371,8 @@ impl RecordBackup {
         });
         match &self.outcome {
             Ok(Some((content, location))) => change.rebind_files(id, moves.to, |wanted| {
-                wanted.restore = Some(Backup::new(now, content.clone(), location.clone()));
+                let packed = Some(Backup::new(now, content.clone(), location.clone()));
+                wanted.kind = OrderKind::Move { moves, packed };
             }),
             Ok(None) => {}
             Err(_) if stays || moves.is_takeover => {}
@@ -412,9 +417,11 @@ impl Transition<'_> {
             backups.orders = backups.orders.saturating_add(1);
             backups.wanted = Some(BackupOrder {
                 order: backups.orders,
-                moves: Some(moves),
                 by,
-                ..BackupOrder::default()
+                ..BackupOrder::new(OrderKind::Move {
+                    moves,
+                    packed: None,
+                })
             });
         }
     }
@@ -434,7 +441,7 @@ impl Transition<'_> {
         wanted
             .filter_map(|backups| backups.wanted.as_mut())
             // A pending backup must not be replaced by this order.
-            .filter(|wanted| wanted.moves.is_some())
+            .filter(|wanted| wanted.moves().is_some())
             .for_each(update);
         self.unassign_except(id, to);
     }

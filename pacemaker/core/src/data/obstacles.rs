@@ -6,7 +6,7 @@ use common::id::{JobId, ServiceName};
 
 use super::backups::DueBackup;
 use crate::records::applications::Application;
-use crate::records::backups::OrderStage;
+use crate::records::backups::orders::{OrderKind, OrderStage};
 use crate::records::jobs::DataJob;
 use crate::services::ServerState;
 use crate::state::State;
@@ -18,8 +18,8 @@ impl State {
         let application = self
             .applications
             .get(&due.application)
-            .filter(|_| due.order.adopts.is_none())?;
-        if let Some(moves) = due.order.moves {
+            .filter(|_| !matches!(due.order.kind, OrderKind::Adopt(_)))?;
+        if let Some(moves) = due.order.moves() {
             let silent = [moves.from, moves.to]
                 .into_iter()
                 .skip(moves.is_takeover.into())
@@ -132,7 +132,7 @@ self.typed(server.id), advice.unwrap_or_default()
         if let Some(blocker) = self.blocker_of(&due) {
             return format!("waiting: {blocker}");
         }
-        match (due.order.moves, due.order.stage, &due.order.restore) {
+        match (due.order.moves(), due.order.stage, due.order.source()) {
             _ if self.waits_for_set(&due) => "waiting for other services of the set".to_owned(),
             (Some(moves), ..) if moves.has_arrived => starting(),
             (Some(moves), ..) if moves.is_takeover => format!(

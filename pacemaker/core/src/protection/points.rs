@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{NAME_MAX_CHARACTERS, POINTS_MAX, PROTECTED_PERIOD, RECENT_BACKUP};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupOrder, Backups, POINT_AUTHOR};
+use crate::records::backups::orders::BackupOrder;
+use crate::records::backups::{Backup, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::text::truncate;
@@ -67,7 +68,7 @@ impl LogCommand for MarkPoint {
             (PointReadiness::Lacks(services), None) => {
                 change.by = Some(POINT_AUTHOR.to_owned());
                 for service in services {
-                    change.submit_order(id, &service, BackupOrder::default());
+                    change.submit_order(id, &service, BackupOrder::backup(0));
                 }
             }
             _ => return Err(stale("the backups have changed in the meantime")),

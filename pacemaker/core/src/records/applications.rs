@@ -24,11 +24,12 @@ use common::settings::{Settings, VariableName};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::backups::{BackupOrder, LastSet};
+use super::backups::LastSet;
 use super::definitions::{Definition, Previews};
 use super::health::{PageCheck, ReleaseWatch};
 use super::settings::{Imported, Sealed};
 use crate::records::backups::Backups;
+use crate::records::backups::orders::BackupOrder;
 use crate::records::cluster::Counters;
 use crate::records::crons::CronRecord;
 use crate::records::protection::Protection;
@@ -365,7 +366,7 @@ impl Application {
     /// The order that is copying its files to another node.
     pub(crate) fn outgoing_move(&self) -> Option<&BackupOrder> {
         self.orders()
-            .find(|order| order.moves.is_some_and(|moves| !moves.has_arrived))
+            .find(|order| order.moves().is_some_and(|moves| !moves.has_arrived))
     }
 
     /// Creates an application without any version.

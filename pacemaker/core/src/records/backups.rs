@@ -1,6 +1,7 @@
 //! Backups of services, and the buckets that keep them.
 
 pub mod archives;
+pub mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +12,8 @@ use common::id::{ApplicationName, NodeId, PluginName, ServiceName, WorkspaceId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use self::orders::BackupOrder;
 use super::backups::archives::Archive;
-use crate::records::services::Move;
 use crate::records::settings::Sealed;
 
 /// The author of the backups that are made for points to return to.
@@ -208,78 +209,6 @@ pub enum BackupLocation {
     },
     /// Nowhere yet: the service's archive is replayed up to its time. Only the source of a restore is here.
     Archive,
-}
-
-/// A pending action on the data of a service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupOrder {
-    /// The number of the order for this service.
-    pub order: u64,
-    /// The backup that will replace the service's data. None if a backup is to be made.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore: Option<Backup>,
-    /// The number of an import that was loaded next to the live data, and will be moved into it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub import: Option<u64>,
-    /// Set if all files of the application move to another node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub moves: Option<Move>,
-    /// The object that will become a backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub adopts: Option<UnknownObject>,
-    /// Why the backup is made, if it will only be kept for a week.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub occasion: Option<BackupReason>,
-    /// Set if `restore` becomes a copy with this name next to the live data, instead of replacing it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy: Option<ServiceName>,
-    /// Who requested it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<String>,
-    /// The set that it makes or restores.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub set: Option<BackupSet>,
-    /// The stage of a restore or a move; none while it copies.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stage: Option<OrderStage>,
-    /// The managed server's own order that sets its files aside for this restore, because it does not work.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub server_order: Option<u64>,
-}
-
-/// The stages of a restore or a move after the bulk of its data was copied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OrderStage {
-    /// It waits for the rest of its set.
-    Loaded,
-    /// The new data is being put in place while the application runs.
-    Switching,
-    /// The same while it is stopped.
-    Holding,
-}
-
-impl BackupOrder {
-    /// True once the live data may be changing.
-    #[must_use]
-    pub fn is_switching(&self) -> bool {
-        self.stage.is_some_and(|stage| stage != OrderStage::Loaded)
-    }
-
-    /// The number under which restored files wait for the switch. The order's own number is for the replaced ones.
-    #[must_use]
-    pub const fn loaded_number(&self) -> u64 {
-        self.order | 1 << 52
-    }
-
-    /// True for a backup that no user has requested.
-    #[must_use]
-    pub fn is_scheduled_backup(&self) -> bool {
-        let scheduled = Self {
-            order: self.order,
-            ..Self::default()
-        };
-        *self == scheduled
-    }
 }
 
 /// The buckets that have backups, and the one for new backups. A replaced bucket is remembered as long as it has some.

@@ -10,8 +10,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordArchive, RecordBackup};
 use pacemaker_core::data::{ArchiveEvent, DueBackup, NO_SPACE};
+use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::{Archive, LogHead};
-use pacemaker_core::records::backups::{Backup, BackupOrder};
+use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
 
 use crate::data::BackupRunner;
 use crate::data::gzip::compress;
@@ -217,10 +218,7 @@ impl BackupRunner {
         let due = DueBackup {
             application: key.0,
             service: key.1.clone(),
-            order: BackupOrder {
-                occasion: Some(BackupReason::Recovery),
-                ..BackupOrder::default()
-            },
+            order: BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Recovery))),
         };
         let stored = self.store(&due, bytes).await?;
         Ok(Backup {

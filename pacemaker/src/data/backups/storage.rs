@@ -11,7 +11,8 @@ use futures_util::StreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
 use pacemaker_core::data::{DueBackup, NO_SPACE, NightlyUsage};
-use pacemaker_core::records::backups::{Backup, BackupLocation, BackupOrder};
+use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
+use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
 
 use crate::auth::random::random_key;
@@ -112,8 +113,7 @@ impl BackupRunner {
             service,
             order: BackupOrder {
                 order: self.context.replica.now().0,
-                occasion: Some(BackupReason::Upload),
-                ..BackupOrder::default()
+                ..BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Upload)))
             },
         };
         let stored = self.store(&due, ensure_compressed(bytes).await?).await?;

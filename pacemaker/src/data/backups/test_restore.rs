@@ -13,7 +13,8 @@ use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordTestRestore};
 use pacemaker_core::data::{DueBackup, DueTest};
-use pacemaker_core::records::backups::{BackupLocation, BackupOrder};
+use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::backups::orders::BackupOrder;
 use tokio::time::Instant;
 
 use crate::data::BackupRunner;
@@ -139,10 +140,7 @@ impl BackupRunner {
         let due = DueBackup {
             application: test.application,
             service: test.service.clone(),
-            order: BackupOrder {
-                order: NUMBER,
-                ..BackupOrder::default()
-            },
+            order: BackupOrder::backup(NUMBER),
         };
         let attempt = (&due, &mut Vec::new());
         if !transfer.has_client() {

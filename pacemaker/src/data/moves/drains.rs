@@ -49,7 +49,7 @@ impl Duty for DataDrains {
         let progress = runner.context.read(|state| {
             let owner = state.applications().get(&id)?;
             let node = state.drained_node_of(owner);
-            let is_moving = owner.orders().any(|order| order.moves.is_some());
+            let is_moving = owner.orders().any(|order| order.moves().is_some());
             (is_moving || node.is_some()).then(|| node.map(|node| state.has_manual_move_from(node)))
         });
         match progress {

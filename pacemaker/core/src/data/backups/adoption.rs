@@ -6,7 +6,8 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::{BackupLocation, BackupOrder, UnknownObject};
+use crate::records::backups::orders::{BackupOrder, OrderKind};
+use crate::records::backups::{BackupLocation, UnknownObject};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -51,10 +52,7 @@ impl LogCommand for AdoptBackup {
             let reason = format!("`{key}` already belongs to a backup");
             return Err(RejectionCode::Invalid.with(reason));
         }
-        let order = BackupOrder {
-            adopts: Some(self.object.clone()),
-            ..BackupOrder::default()
-        };
+        let order = BackupOrder::new(OrderKind::Adopt(self.object.clone()));
         change.submit_order(self.application, &self.service, order);
         Ok(Outcome::Done)
     }

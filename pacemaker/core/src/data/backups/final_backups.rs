@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupOrder, Backups, FinalBackup};
+use crate::records::backups::orders::{BackupOrder, OrderKind};
+use crate::records::backups::{Backup, Backups, FinalBackup};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::text::truncate;
@@ -91,19 +92,19 @@ impl State {
     }
 }
 
-fn final_order() -> BackupOrder {
-    BackupOrder {
-        occasion: Some(BackupReason::Deletion),
-        ..BackupOrder::default()
-    }
+const fn final_order() -> BackupOrder {
+    BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Deletion)))
 }
 
 impl Application {
     /// The services whose final backup is being made.
     pub(crate) fn awaited_backups(&self) -> impl Iterator<Item = &ServiceName> {
         self.backups.iter().filter_map(|(service, backups)| {
-            let occasion = backups.wanted.as_ref()?.occasion;
-            (occasion == Some(BackupReason::Deletion)).then_some(service)
+            backups
+                .wanted
+                .as_ref()?
+                .is_final_backup()
+                .then_some(service)
         })
     }
 }

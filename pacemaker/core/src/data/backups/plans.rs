@@ -217,7 +217,7 @@ impl State {
             backups
                 .kept
                 .iter()
-                .chain(wanted.filter_map(|wanted| wanted.restore.as_ref()))
+                .chain(wanted.filter_map(|wanted| wanted.source()))
                 .chain(backups.archive.files())
         });
         all.chain(self.final_backups.iter().map(|one| &one.backup))

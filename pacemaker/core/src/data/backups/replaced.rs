@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::data::backups::DueBackup;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::{BackupLocation, BackupOrder};
+use crate::records::backups::BackupLocation;
+use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -49,10 +50,7 @@ impl LogCommand for DeleteBackup {
         let Some(backups) = change.backups(application, service) else {
             return Ok(Outcome::Done);
         };
-        let restored = backups
-            .wanted
-            .as_ref()
-            .and_then(|wanted| wanted.restore.as_ref());
+        let restored = backups.wanted.as_ref().and_then(BackupOrder::source);
         if restored.is_some_and(|restored| restored.number == self.number) {
             let reason = format!("backup {} of `{service}` is being restored", self.number);
             return Err(RejectionCode::Busy.with(reason));
@@ -100,10 +98,7 @@ impl State {
                 backups.discarded.iter().map(|order| DueBackup {
                     application: application.id,
                     service: service.clone(),
-                    order: BackupOrder {
-                        order: *order,
-                        ..BackupOrder::default()
-                    },
+                    order: BackupOrder::backup(*order),
                 })
             })
         });

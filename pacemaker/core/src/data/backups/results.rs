@@ -1,7 +1,6 @@
 //! Records the outcome of an order (`backups`): a new backup, replaced data, or a failure.
 
-use common::api::backups::BackupReason;
-use common::api::services::{EndedOrder, OrderView, RestoredData};
+use common::api::services::{EndedOrder, RestoredData};
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::{Feature, ProtocolVersion};
@@ -11,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::DueBackup;
 use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::{
-    Backup, BackupLocation, BackupOrder, BackupReadInfo, Backups, OrderStage,
-};
+use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
+use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::text::truncate;
@@ -63,13 +61,12 @@ impl LogCommand for RecordBackup {
             return self.give_up(change);
         };
         let wanted = wanted.clone();
-        let (moves, occasion) = (wanted.moves, wanted.occasion);
-        let restores = wanted.restore.is_some() && wanted.copy.is_none();
+        let restores = matches!(wanted.kind, OrderKind::Restore { .. });
         if let Ok(Some((content, location))) = &self.outcome {
             change.state.check_stored(content, location)?;
             change.state.record_object(location);
         }
-        if let Some(moves) = moves {
+        if let Some(moves) = wanted.moves() {
             if change.state.supports(Feature::LiveMoves)
                 && self.outcome.is_ok()
                 && !change.state.is_node(moves.to)
@@ -91,7 +88,9 @@ impl LogCommand for RecordBackup {
         if protocol.supports(Feature::DataJobs) && restores {
             self.end_restore(change, &wanted);
         }
-        if let (Some(BackupReason::Deletion), Err(reason)) = (occasion, &self.outcome) {
+        if wanted.is_final_backup()
+            && let Err(reason) = &self.outcome
+        {
             change.fail_deletion(self.application, &self.service, reason);
         }
         Ok(Outcome::Done)
@@ -120,7 +119,7 @@ impl RecordBackup {
         let (id, service) = (self.application, &self.service);
         let was_missing = change.state.is_lost(id, service)
             || change.state.is_dropped(id, service)
-            || order.server_order.is_some();
+            || order.server_order().is_some();
         if was_missing
             && change.state.supports(Feature::IndependentRestores)
             && let Some(backups) = change.backups(id, service)
@@ -179,11 +178,13 @@ impl RecordBackup {
 impl Backups {
     /// Records the outcome of the present order.
     fn end_order(&mut self, result: &RecordBackup, now: Timestamp, protocol: ProtocolVersion) {
-        let wanted = self.wanted.take().unwrap_or_default();
+        let Some(wanted) = self.wanted.take() else {
+            return;
+        };
         let keeps_replaced = protocol.supports(Feature::ReplacedData);
         let failure = result.outcome.as_ref().err();
         let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
-        if keeps_replaced && wanted.task() == OrderView::BackUp && wanted.adopts.is_none() {
+        if keeps_replaced && matches!(wanted.kind, OrderKind::BackUp(_)) {
             self.failure = failure.clone().map(|reason| (now, reason));
         }
         self.ended = Some(EndedOrder {
@@ -192,8 +193,7 @@ impl Backups {
             failure,
             task: keeps_replaced.then(|| wanted.task()),
             restored: wanted
-                .restore
-                .as_ref()
+                .source()
                 .filter(|_| protocol.supports(Feature::DataJobs) && result.outcome.is_ok())
                 .map(|source| RestoredData {
                     backup: (source.place != BackupLocation::Archive).then_some(source.number),
@@ -203,31 +203,37 @@ impl Backups {
         let Ok(stored) = result.outcome.clone() else {
             return;
         };
-        let changes_live_data = wanted.task() == OrderView::Restore && wanted.copy.is_none();
-        if changes_live_data && protocol.supports(Feature::Protection) {
+        if wanted.replaces_data() && protocol.supports(Feature::Protection) {
             self.replaced_at = Some(now);
         }
-        if let Some(restored) = wanted.restore.as_ref().filter(|one| !one.is_stored()) {
+        if let Some(restored) = wanted.source().filter(|source| !source.is_stored()) {
             // This data is now live.
             self.kept.retain(|kept| kept.number != restored.number);
         }
         let Some((content, location)) = stored else {
             return;
         };
-        let has_replaced = wanted.restore.is_some() || wanted.import.is_some();
-        let is_temporary = has_replaced || wanted.occasion.is_some();
-        let adopted = wanted.adopts.map(|object| object.at);
-        let is_dated_copy = wanted.copy.is_some() && protocol.supports(Feature::SetAsideCopies);
-        let reading = match &wanted.restore {
-            Some(source) if is_dated_copy => Some(BackupReadInfo::dated(source.data_time())),
-            _ => result.reading.clone().map(Box::new),
-        };
+        let has_replaced = wanted.loads_backup() || wanted.replaces_data();
+        let (mut occasion, mut adopted, mut copy) = (None, None, None);
+        let mut reading = result.reading.clone().map(Box::new);
+        match wanted.kind {
+            OrderKind::BackUp(reason) => occasion = reason,
+            OrderKind::Adopt(object) => adopted = Some(object.at),
+            OrderKind::Copy { source, name } => {
+                copy = Some(name);
+                if protocol.supports(Feature::SetAsideCopies) {
+                    reading = Some(BackupReadInfo::dated(source.data_time()));
+                }
+            }
+            OrderKind::Restore { .. } | OrderKind::Import(_) | OrderKind::Move { .. } => {}
+        }
+        let is_temporary = has_replaced || occasion.is_some();
         let backup = Backup {
             by: wanted.by,
             restored_size: result.restored_size,
             expires: (is_temporary && keeps_replaced).then(|| now.after(REPLACED_DATA_KEPT)),
-            occasion: wanted.occasion,
-            copy: wanted.copy,
+            occasion,
+            copy,
             reading,
             set: wanted.set.filter(|_| !has_replaced),
             ..Backup::new(adopted.unwrap_or(now), content, location)

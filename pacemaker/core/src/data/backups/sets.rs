@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::DueBackup;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::{BackupOrder, LastSet, OrderStage};
+use crate::records::backups::LastSet;
+use crate::records::backups::orders::{BackupOrder, OrderStage};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -64,7 +65,7 @@ impl LogCommand for BackUpSet {
         };
         let order = BackupOrder {
             set: Some(set),
-            ..BackupOrder::default()
+            ..BackupOrder::backup(0)
         };
         let check = |service: &ServiceName| {
             state.check_not_lost(application, service)?;
@@ -115,9 +116,8 @@ impl LogCommand for RestoreSet {
                 .filter_map(|one| Some((one.set?, one)))
             {
                 let order = BackupOrder {
-                    restore: Some(backup.clone()),
                     set: Some(set),
-                    ..BackupOrder::default()
+                    ..BackupOrder::restore(backup.clone())
                 };
                 sets.entry(set.number)
                     .or_default()
@@ -201,7 +201,7 @@ impl State {
     /// True while the backup of a directory waits for those of databases, or a loaded backup for the others.
     #[must_use]
     pub fn waits_for_set(&self, due: &DueBackup) -> bool {
-        if due.order.restore.is_some() {
+        if due.order.loads_backup() {
             return due.order.stage == Some(OrderStage::Loaded);
         }
         let is_directory = |one: &DueBackup| self.is_directory(one.application, &one.service);

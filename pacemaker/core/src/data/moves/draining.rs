@@ -80,7 +80,7 @@ impl State {
     pub fn has_manual_move_from(&self, node: NodeId) -> bool {
         let mut orders = self.applications.values().flat_map(Application::orders);
         orders.any(|order| {
-            order.moves.is_some_and(|moves| moves.from == node)
+            order.moves().is_some_and(|moves| moves.from == node)
                 && order.by.as_deref() != Some(PLATFORM)
         })
     }
@@ -89,7 +89,7 @@ impl State {
     #[must_use]
     pub fn is_moving_data_from(&self, node: NodeId) -> bool {
         self.applications.values().any(|owner| {
-            let mut moves = owner.orders().filter_map(|order| order.moves);
+            let mut moves = owner.orders().filter_map(|order| order.moves());
             let standby = self
                 .active_standby(owner.id)
                 .and_then(|(_, one)| one.complete);

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupLocation, BackupOrder};
+use crate::records::backups::orders::{BackupOrder, OrderKind};
+use crate::records::backups::{Backup, BackupLocation};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::services::ServiceReference;
 use crate::state::State;
@@ -61,8 +62,9 @@ impl LogCommand for EmptyServer {
         if let Some(order) = change
             .backups(id, service)
             .and_then(|backups| backups.wanted.as_mut())
+            && let OrderKind::Restore { server_order, .. } = &mut order.kind
         {
-            order.server_order = number;
+            *server_order = number;
         }
         Ok(Outcome::Done)
     }
@@ -87,8 +89,8 @@ impl State {
             self.server_of(id, service)?,
         );
         let is_possible = self.supports(Feature::IndependentRestores)
-            && order.restore.as_ref().is_some_and(Backup::is_stored)
-            && (&order.copy, order.stage, order.server_order) == (&None, None, None)
+            && matches!(&order.kind, OrderKind::Restore { source, server_order: None } if source.is_stored())
+            && order.stage.is_none()
             && self.image_server(id, service).is_none()
             && self.node_of_steady_files(server).is_some()
             && server.upgrade.is_none()
@@ -119,7 +121,7 @@ impl State {
             .server_of(id, service)
             .into_iter()
             .flat_map(Application::orders);
-        orders.any(|order| order.restore.is_some() && order.moves.is_none())
+        orders.any(BackupOrder::loads_backup)
     }
 }
 
@@ -132,7 +134,7 @@ impl Transition<'_> {
         restore: &BackupOrder,
     ) {
         if let Some((order, files)) = restore
-            .server_order
+            .server_order()
             .zip(self.state.server_files(id, service))
         {
             self.swap_back(&files, order);
@@ -147,7 +149,7 @@ impl Transition<'_> {
             .get(&server)
             .and_then(|server| server.serves.as_ref());
         // Files that a user restores have a number.
-        if swap.restore.as_ref().is_some_and(|files| files.number == 0)
+        if swap.source().is_some_and(|files| files.number == 0)
             && let Some(ServiceReference {
                 application,
                 service,
@@ -156,7 +158,7 @@ impl Transition<'_> {
             && self
                 .state
                 .backups_of(*application, service)
-                .and_then(|backups| backups.wanted.as_ref()?.server_order)
+                .and_then(|backups| backups.wanted.as_ref()?.server_order())
                 != Some(swap.order)
         {
             self.swap_back(&files, swap.order);
@@ -181,10 +183,7 @@ impl Transition<'_> {
 
     fn swap_server_files(&mut self, files: &ServiceReference, other: Backup) {
         self.unpair(files.application);
-        let order = BackupOrder {
-            restore: Some(other),
-            ..BackupOrder::default()
-        };
+        let order = BackupOrder::restore(other);
         self.submit_order(files.application, &files.service, order);
     }
 }

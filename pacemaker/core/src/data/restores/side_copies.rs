@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::COPIES_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::records::backups::BackupOrder;
+use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
@@ -48,11 +48,10 @@ impl LogCommand for CopyBackup {
         state.check_not_moving(application, service)?;
         state.check_not_lost(application, service)?;
         self.check_possible(state)?;
-        let order = BackupOrder {
-            restore: Some(state.stored_backup(self.application, service, self.backup)?),
-            copy: Some(self.name.clone()),
-            ..BackupOrder::default()
-        };
+        let order = BackupOrder::new(OrderKind::Copy {
+            source: state.stored_backup(self.application, service, self.backup)?,
+            name: self.name.clone(),
+        });
         if application.is_new_order(service, &order)? {
             change.submit_order(self.application, service, order);
         }

@@ -15,7 +15,7 @@ use crate::data::backups::DueBackup;
 use crate::instances::is_type_settled;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
-use crate::records::backups::OrderStage;
+use crate::records::backups::orders::OrderStage;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
@@ -85,7 +85,7 @@ impl LogCommand for RecordLoaded {
             .map(|other| &other.service)
             .chain([&self.service])
             .collect();
-        let holds = order.moves.is_some()
+        let holds = order.moves().is_some()
             || services
                 .iter()
                 .any(|service| change.state.uses_directory(id, service));

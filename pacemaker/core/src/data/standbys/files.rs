@@ -119,7 +119,7 @@ impl State {
             && owner.directory_names().next().is_some()
             && owner
                 .orders()
-                .all(|order| order.moves.is_none() && !order.is_switching());
+                .all(|order| order.moves().is_none() && !order.is_switching());
         owner
             .data_node
             .filter(|node| is_steady && !self.is_silent(*node))

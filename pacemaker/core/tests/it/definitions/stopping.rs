@@ -156,7 +156,7 @@ fn aborting_a_publication_cancels_its_restore_and_keeps_the_targets_workers_stop
     serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
     let backup = world.state.wanted_backups().remove(0);
     end_order(&mut world, backup, None);
-    assert!(world.state.wanted_backups()[0].order.restore.is_some());
+    assert!(world.state.wanted_backups()[0].order.source().is_some());
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 

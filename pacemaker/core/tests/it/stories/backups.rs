@@ -187,7 +187,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
     order_task(&mut world, BackupTask::Restore(None), None);
 
     let wanted = world.state.wanted_backups().remove(0).order;
-    assert_eq!(wanted.restore.unwrap().number, 1);
+    assert_eq!(wanted.source().unwrap().number, 1);
 }
 
 #[test]
@@ -235,5 +235,5 @@ fn backup_can_be_restored_into_the_same_kind_of_service_of_another_application()
     assert_eq!(refused.code, RejectionCode::Invalid);
     let wanted = world.state.wanted_backups().remove(0);
     assert_eq!(wanted.application, ApplicationId(2));
-    assert_eq!(wanted.order.restore.unwrap().number, 1);
+    assert_eq!(wanted.order.source().unwrap().number, 1);
 }

@@ -63,10 +63,7 @@ fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
         }
 
         let [back] = world.state.wanted_backups().try_into().unwrap();
-        assert_eq!(
-            back.order.restore.as_ref().unwrap().place,
-            replaced_by(&swap)
-        );
+        assert_eq!(back.order.source().unwrap().place, replaced_by(&swap));
         world.apply(&success(&back)).unwrap();
         assert_eq!(world.state.wanted_backups(), []);
     }

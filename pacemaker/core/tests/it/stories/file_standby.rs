@@ -301,7 +301,7 @@ fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
     let node = world.state.nodes_for_files(HELLO)[0];
     move_to(&mut world, node).unwrap();
 
-    let moves = world.state.wanted_backups()[0].order.moves.unwrap();
+    let moves = world.state.wanted_backups()[0].order.moves().unwrap();
     assert_eq!((moves.to, moves.standby), (NodeId(3), Some(number)));
     assert!(world.state.active_standby(HELLO).is_none());
     end_step(&mut world, Ok(()));

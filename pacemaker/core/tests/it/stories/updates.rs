@@ -115,7 +115,7 @@ fn failed_update_restores_the_set_before_the_old_release_runs() {
         failure.message.contains("goes back to set 1"),
         "{failure:?}"
     );
-    assert!(world.state.wanted_backups()[0].order.restore.is_some());
+    assert!(world.state.wanted_backups()[0].order.source().is_some());
     assert_eq!((wanted(&world), holds_requests(&world)), (vec![], true));
     let versions = &world.state.applications()[&SHOP].versions;
     assert!(!versions.values().last().unwrap().is_released);
@@ -171,7 +171,7 @@ fn data_that_another_application_uses_does_not_go_back() {
     assert!(failure.message.contains("stays stopped"), "{failure:?}");
     assert!(world.state.applications()[&SHOP].stopped.is_some());
     let orders = world.state.wanted_backups();
-    assert!(orders.iter().all(|due| due.order.restore.is_none()));
+    assert!(orders.iter().all(|due| due.order.source().is_none()));
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn update_without_a_backup_changes_nothing() {
         assert_ne!(world.job(job).state, JobState::Succeeded);
         assert_eq!(wanted(&world), ["1 web", "1 worker"]);
         let orders = world.state.wanted_backups();
-        assert!(orders.iter().all(|due| due.order.restore.is_none()));
+        assert!(orders.iter().all(|due| due.order.source().is_none()));
     }
 }
 

@@ -20,7 +20,8 @@ use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
-use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, OrderStage};
+use crate::records::backups::orders::OrderStage;
+use crate::records::backups::{Backup, BackupLocation, BackupReadInfo};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::replication::NodeCopy;
 use crate::records::services::Move;
@@ -178,7 +179,7 @@ impl State {
             return Err("it has no standby with a complete copy".to_owned());
         };
         let [source, target] = [from, copy.node].map(|node| self.describe_node(node));
-        let mut moves = owner.orders().filter_map(|order| order.moves);
+        let mut moves = owner.orders().filter_map(|order| order.moves());
         if moves.any(|moves| moves.has_arrived || moves.is_takeover) {
             Err("it is being moved: wait, or abort its job, which `pm job list` shows".to_owned())
         } else if !self.is_silent(from) {
