@@ -195,3 +195,18 @@ pub struct ForgeResult {
     /// The seconds for which the forge wants no further requests.
     pub retry_after: Option<u64>,
 }
+
+/// The beginning of the names of the tokens that deploy repositories. Jobs and releases store them as their authors.
+const TOKEN_PREFIX: &str = "repository of ";
+
+/// The name of a token that deploys the repository of an application.
+#[must_use]
+pub fn token_name(application: &str, suffix: &str) -> String {
+    format!("{TOKEN_PREFIX}{application} {suffix}")
+}
+
+/// True if an author is such a token.
+#[must_use]
+pub fn is_token_name(author: &str) -> bool {
+    author.starts_with(TOKEN_PREFIX)
+}

@@ -144,9 +144,21 @@ pub struct SettingView {
     /// The source of an inherited variable, such as `manifest` or `service db`; none for a setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// The service that it comes from, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceName>,
 }
 
 impl SettingView {
+    /// The service that it comes from. Pacemakers before protocol version 6 name that only in `source`.
+    #[must_use]
+    pub fn service_name(&self) -> Option<&str> {
+        let released = || self.source.as_deref()?.strip_prefix("service ");
+        self.service
+            .as_ref()
+            .map(ServiceName::as_str)
+            .or_else(released)
+    }
     /// The variable's source, and whether a setting among `all` overrides it.
     #[must_use]
     pub fn describe_source(&self, all: &[Self]) -> String {

@@ -180,6 +180,7 @@ features! {
     6 => [
         IndependentRestores: "restores of missing databases and broken servers, and tests of archives",
         RecentClusterBackups: "backups of the cluster after each change",
+        TypedChanges: "the proposed approvers of a request, and the changed variables of a release",
     ],
 }
 

@@ -90,18 +90,9 @@ pub(crate) fn has_crashed(instance: &InstanceView) -> bool {
     instance.state == InstanceState::Failed || instance.restarts > 0
 }
 
-/// The names in a change of variables, such as "set `A`, `B` of `web`; unset `C`"; empty for any other text.
-pub(crate) fn changed_variables(change: &str) -> Vec<&str> {
-    if !change.starts_with("set `") && !change.starts_with("unset `") {
-        return Vec::new();
-    }
-    let parts = change.split([',', ';']);
-    parts.filter_map(|one| one.split('`').nth(1)).collect()
-}
-
 /// The author of a change, without the random end of the token that deploys a repository, which looks like a commit.
 pub(crate) fn author(by: &str) -> &str {
-    if by.starts_with("repository of ") {
+    if common::repository::is_token_name(by) {
         "the repository"
     } else {
         by
@@ -207,13 +198,5 @@ mod tests {
         assert_eq!(milli(1500), "1.5");
         assert_eq!(milli(250_000), "250");
         assert_eq!(pluralize(1, "cron"), "1 cron");
-    }
-
-    #[test]
-    fn a_change_of_variables_is_reduced_to_their_names() {
-        let names = changed_variables("set `A`, `B` of `web`; unset `C`");
-
-        assert_eq!(names, ["A", "B", "C"]);
-        assert!(changed_variables("set a password for `ada`").is_empty());
     }
 }

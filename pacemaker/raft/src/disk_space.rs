@@ -159,6 +159,7 @@ mod tests {
             scope: Scope::Cluster,
             view: serde_json::from_value(view).unwrap(),
             used_by: None,
+            proposed_approvers: None,
         });
         let (number, login, key) = (1, None, String::new());
 

@@ -285,7 +285,7 @@ impl Repositories {
         let (token, suffix) = token.zip(suffix).ok_or_else(no_entropy)?;
         let suffix: String = suffix.chars().take(6).collect();
         let command = Command::CreateToken(CreateToken {
-            name: format!("repository of {application} {suffix}"),
+            name: common::repository::token_name(&application.to_string(), &suffix),
             hash: Digest::of(token.as_bytes()),
             role: UserRole::Developer,
             scope,

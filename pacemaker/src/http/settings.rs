@@ -11,7 +11,7 @@ use common::api::settings::{
 use common::application::image::interpolation::names;
 use common::assignment::service_credentials;
 use common::credentials::references;
-use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, WorkspaceStub};
 use common::manifest::image_templates;
 use common::secret::{Secret, is_secret_name};
 use common::settings::{VALUE_MAX_BYTES, VariableName};
@@ -58,6 +58,7 @@ async fn list(
                 Value::Secret(_) => None,
             },
             source: None,
+            service: None,
         });
         let mut views: Vec<_> = views.collect();
         if call.query.inherited == Some(true) {
@@ -134,6 +135,7 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
             instance_type: None,
             value: None,
             source: Some("workspace".to_owned()),
+            service: None,
         });
     }
     views.retain(|view| !services.contains_key(view.name.as_str()));
@@ -143,6 +145,7 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
             instance_type: None,
             value: None,
             source: Some(format!("service {service}")),
+            service: Some(ServiceName::clone(service)),
         })
     }));
     views
@@ -178,6 +181,7 @@ fn type_variables(state: &State, application: &Application) -> Vec<SettingView> 
                 instance_type: Some(spec.name.clone()),
                 value: (!is_secret_name(name)).then(|| value.clone()),
                 source: Some(source(name).to_owned()),
+                service: None,
             })
         })
     });

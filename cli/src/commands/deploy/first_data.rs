@@ -162,9 +162,10 @@ pub(super) async fn unused_databases(
         .filter(|size| size.is_unused)
         .map(|size| &size.name)
     {
-        let source = Some(format!("service {service}"));
         let settings = needs::settings(connection, &view, action).await?;
-        let own = settings.iter().filter(|setting| setting.source == source);
+        let own = settings
+            .iter()
+            .filter(|setting| setting.service_name() == Some(service.as_str()));
         let variables: Vec<&str> = own.map(|setting| setting.name.as_str()).collect();
         warnings.push(format!(
             "the database `{service}` has had no connection so far. Unless the application connects later, it does not use {}: `pm status {}` shows whether it writes to files instead",

@@ -119,17 +119,9 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
             .volumes
             .extend(spec.volumes.iter().filter(|path| !is_kept(path)).cloned());
     }
-    for SettingView {
-        name,
-        value,
-        source,
-        ..
-    } in settings
-    {
+    for setting in settings {
         // Until a deployment creates a service, only its variables show it.
-        let pending = source
-            .as_deref()
-            .and_then(|source| source.strip_prefix("service "));
+        let (name, pending) = (&setting.name, setting.service_name());
         existing.databases.extend(pending.map(str::to_owned));
         existing
             .service_variables
@@ -148,10 +140,10 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
                     .entry(plugin.to_owned())
                     .or_insert_with(|| service.to_owned());
             }
-        } else if source.is_none_or(|source| source == "workspace") {
+        } else if setting.source.is_none_or(|source| source == "workspace") {
             existing
                 .variables
-                .insert(name.to_string(), value.unwrap_or_default());
+                .insert(name.to_string(), setting.value.unwrap_or_default());
         }
     }
 }

@@ -36,6 +36,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         by: None,
         repeats: None,
         change: None,
+        changed_variables: std::collections::BTreeMap::new(),
         retreat: None,
         revision: None,
         is_untried: false,

@@ -3,7 +3,7 @@
 use common::id::ApplicationId;
 use maud::{Markup, html};
 
-use crate::labels::{capitalized, changed_variables};
+use crate::labels::capitalized;
 
 /// The verbs of `pm`, each with the place in the console that does the same, and its path below the application's.
 const CONTROLS: [(&str, &str, &str); 10] = [
@@ -102,16 +102,13 @@ pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
 /// The longest text that is shown unfolded: about two lines.
 const UNFOLDED_MAX_CHARACTERS: usize = 160;
 
-/// Formats a text as a sentence. A long one is folded away behind its beginning, or the number of its variables.
+/// Formats a text as a sentence. A long one is folded away behind its beginning.
 pub(crate) fn folded(text: &str) -> Markup {
-    let summary = match changed_variables(text).len() {
-        count @ 4.. => format!("Changed {count} variables"),
-        _ if text.chars().count() > UNFOLDED_MAX_CHARACTERS => {
-            let start = text.chars().take(UNFOLDED_MAX_CHARACTERS / 2);
-            format!("{}…", start.collect::<String>())
-        }
-        _ => return html! { div { (sentence(text)) } },
-    };
+    if text.chars().count() <= UNFOLDED_MAX_CHARACTERS {
+        return html! { div { (sentence(text)) } };
+    }
+    let start = text.chars().take(UNFOLDED_MAX_CHARACTERS / 2);
+    let summary = format!("{}…", start.collect::<String>());
     html! { details .folded { summary { (sentence(&summary.replace('`', ""))) } (sentence(text)) } }
 }
 

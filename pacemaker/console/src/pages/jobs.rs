@@ -16,7 +16,7 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::follow::{self, Resume};
-use crate::labels::{Tone, capitalized, changed_variables, pluralize, state};
+use crate::labels::{Tone, capitalized, pluralize, state};
 use crate::output::Lines;
 use crate::page::{FormResponse, form, redirect};
 use crate::tails::Log;
@@ -139,10 +139,10 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
         let Some(change) = &repeated.change else {
             return "Restart".to_owned();
         };
-        return match changed_variables(change).as_slice() {
+        return match Vec::from_iter(&repeated.changed_variables).as_slice() {
             [] => capitalized(&change.replace('`', "")),
-            [name] if change.starts_with("unset") => format!("Removing {name}"),
-            [name] => format!("Applying {name}"),
+            [(name, false)] => format!("Removing {name}"),
+            [(name, true)] => format!("Applying {name}"),
             names => format!("Applying {}", pluralize(names.len(), "variable")),
         };
     }

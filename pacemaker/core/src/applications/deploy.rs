@@ -331,6 +331,7 @@ impl Deploy {
             settings,
             is_released: false,
             change: None,
+            changed_variables: BTreeMap::new(),
             revision: self.revision.clone(),
             retreat: None,
             overrides: application.overrides().clone(),

@@ -99,6 +99,7 @@ impl Transition<'_> {
             number: VersionNumber(application.last_version),
             repeats: version.repeats.or(Some(version.number)),
             former_hostname: None,
+            changed_variables: BTreeMap::new(),
             spec: self.state.with_workspace(&application, &version.spec),
             state: VersionState::Prepared,
             created: self.now(),

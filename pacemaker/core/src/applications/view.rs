@@ -114,6 +114,7 @@ impl State {
             by: version.by.clone(),
             repeats: version.repeats,
             change: version.change.clone(),
+            changed_variables: version.changed_variables.clone(),
             revision: version.revision.clone(),
             retreat: self.describe_retreat(application, version),
             recipe: version.spec.recipe.clone(),

@@ -6,6 +6,7 @@
 use common::digest::Digest;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
+use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::APPROVAL_REQUESTS_MAX;
@@ -48,7 +49,8 @@ pub struct UseApproval {
 
 impl LogCommand for AskApproval {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
+        let typed = self.request.proposed_approvers.as_ref();
+        Some(typed.map_or(Feature::Protection, |_| Feature::TypedChanges))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -166,6 +168,21 @@ impl State {
         all.filter(move |request| {
             request.used_by.is_none() && now < request.view.expires && self.has_scope(request.scope)
         })
+    }
+
+    /// True if an open request would make this user an approver.
+    #[must_use]
+    pub fn is_proposed_approver(&self, user: &UserName, now: Timestamp) -> bool {
+        // Older pacemakers stored only the text, in words that never change.
+        let is_named = |detail: &String| {
+            let name = detail.strip_prefix("approvers: ");
+            name.is_some_and(|name| name.parse().ok().as_ref() == Some(user))
+        };
+        self.open_requests(now)
+            .any(|request| match &request.proposed_approvers {
+                Some(users) => users.contains(user),
+                None => request.view.details.iter().any(is_named),
+            })
     }
 
     /// The open request with this digest.

@@ -319,6 +319,9 @@ pub struct Version {
     /// How it differs from the version that it repeats, in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
+    /// The variables that this change has set (`true`) or unset (`false`).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub changed_variables: BTreeMap<VariableName, bool>,
     /// The commit that it was built from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,

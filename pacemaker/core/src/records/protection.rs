@@ -39,4 +39,7 @@ pub struct ApprovalRequest {
     pub view: ApprovalView,
     /// The idempotency key of the repetition that has used the approval.
     pub used_by: Option<String>,
+    /// The users whom it would make approvers. None in requests from before protocol version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposed_approvers: Option<BTreeSet<UserName>>,
 }

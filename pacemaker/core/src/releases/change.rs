@@ -45,11 +45,7 @@ impl LogCommand for ChangeSettings {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
-        let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
-            return Err(RejectionCode::WorkspaceNotFound
-                .with(format!("there is no workspace `{}`", self.workspace)));
-        };
-        let workspace = workspace.id;
+        let workspace = state.find_workspace(&self.workspace)?.id;
         let known = state.application_by_name(workspace, &self.application);
         let mut settings = known.map_or_else(Settings::default, |known| known.settings().clone());
         self.apply_to(&mut settings);
@@ -114,7 +110,9 @@ impl LogCommand for ChangeSettings {
             self.take_over(&mut version);
         }
         let steps = with_release(&version, &switching_steps());
-        change.redeploy(id, &version, JobKind::Promote, &steps)
+        let outcome = change.redeploy(id, &version, JobKind::Promote, &steps)?;
+        self.record_names(change, &outcome);
+        Ok(outcome)
     }
 }
 
@@ -146,6 +144,23 @@ impl ChangeSettings {
             check_still_set(version, settings)?;
         }
         Ok(())
+    }
+
+    /// Stores the names of the variables with the release that changes them.
+    fn record_names(&self, change: &mut Transition<'_>, outcome: &Outcome) {
+        if let Outcome::Job {
+            application,
+            version,
+            ..
+        } = *outcome
+            && change.state.supports(Feature::TypedChanges)
+            && let Some(version) = change.version(application, version)
+        {
+            let all = self.changes.iter().flat_map(|(_, changes)| changes);
+            version.changed_variables = all
+                .map(|(name, value)| (name.clone(), value.is_some()))
+                .collect();
+        }
     }
 
     /// Keeps later deployments from importing these settings again.

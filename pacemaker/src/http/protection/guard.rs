@@ -12,6 +12,7 @@ use common::api::protection::{ApprovalView, RETURN_POINT};
 use common::api::{IDEMPOTENCY_KEY, ProblemCode};
 use common::digest::Digest;
 use common::id::ApplicationId;
+use common::protocol::Feature;
 use common::time::Timestamp;
 use http::header::{LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue};
@@ -212,6 +213,10 @@ impl Guard {
                     fingerprint: repetition.fingerprint,
                     scope,
                     used_by: None,
+                    proposed_approvers: self
+                        .api
+                        .read(|state| state.supports(Feature::TypedChanges))
+                        .then(|| request.proposed_approvers()),
                 };
                 return Err(self.ask(request, caller).await?);
             }

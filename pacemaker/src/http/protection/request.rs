@@ -1,10 +1,11 @@
 //! A request as the guard reads it: what it names, what approvers see of it, and how its repetition is recognized.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Request};
 use common::api::comparison::{Difference, comparison_id};
+use common::api::protection::Approvers;
 use common::api::runs::RUN;
 use common::api::services::PlanRequest;
 use common::api::users::{self, InviteUser, SetRole};
@@ -152,18 +153,19 @@ impl GuardedRequest {
             Subject::Approver => {
                 let user = self.user()?;
                 // Otherwise, a token could choose the password of a user who is about to become an approver.
-                let mut details = state.open_requests(now).flat_map(|open| &open.view.details);
-                let is_proposed = details.any(|detail| {
-                    let name = detail.strip_prefix("approvers: ");
-                    name.is_some_and(|name| name.parse().ok().as_ref() == Some(&user))
-                });
-                (is_proposed || state.is_approver(&user))
+                (state.is_proposed_approver(&user, now) || state.is_approver(&user))
                     .then(|| of_cluster("this user is an approver, or is about to become one"))
             }
             Subject::Bucket | Subject::Cluster => Some(of_cluster(
                 "it could be used to get around the protection of applications",
             )),
         }
+    }
+
+    /// The users whom it would make approvers.
+    pub(super) fn proposed_approvers(&self) -> BTreeSet<UserName> {
+        let body = self.body::<Approvers>();
+        body.map(|body| body.approvers).unwrap_or_default()
     }
 
     fn user(&self) -> Option<UserName> {

@@ -216,7 +216,7 @@ fn usual_fix(
     match failure.step {
         _ if job.kind.is_about_data() => ("Open Data", "/data"),
         _ if job.kind == JobKind::Run => ("Open the terminal", "/terminal"),
-        _ if change.is_some_and(|change| !crate::labels::changed_variables(change).is_empty()) => {
+        _ if release.is_some_and(|release| !release.changed_variables.is_empty()) => {
             ("Edit the variables", "/variables")
         }
         StepName::Services | StepName::BackUp | StepName::Restore => ("Open Data", "/data"),

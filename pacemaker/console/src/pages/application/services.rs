@@ -220,8 +220,9 @@ fn rare_actions(
 
 /// The row with the variable in which programs find a service, and its value.
 fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Markup {
-    let source = Some(format!("service {}", service.name));
-    let own = settings.iter().filter(|setting| setting.source == source);
+    let own = settings
+        .iter()
+        .filter(|setting| setting.service_name() == Some(service.name.as_str()));
     html! {
         @if let Some(setting) = own.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
             dt { "Connection" } dd { code { (setting.name) } " " (variables::value(app, setting)) }

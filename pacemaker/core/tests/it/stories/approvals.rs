@@ -31,6 +31,7 @@ fn waiting(seed: u64) -> World {
         fingerprint: repetition().fingerprint,
         scope: Scope::Application(application),
         used_by: None,
+        proposed_approvers: Some(["ines".parse().unwrap()].into()),
         view: ApprovalView {
             number: 0,
             url: "https://paasmaker.test/approvals/".to_owned(),
@@ -90,6 +91,19 @@ fn correct_password_of_another_user_approves_nothing() {
 
     assert_eq!(refusal.message, "`omar` is not an approver");
     assert!(!world.state.is_approved(&repetition(), world.now));
+}
+
+#[test]
+fn proposed_approver_is_known_whatever_the_details_say() {
+    let world = waiting(334);
+
+    let is_proposed = |name: &str| {
+        world
+            .state
+            .is_proposed_approver(&name.parse().unwrap(), world.now)
+    };
+
+    assert!(is_proposed("ines") && !is_proposed("omar"));
 }
 
 #[test]
