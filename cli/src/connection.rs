@@ -14,9 +14,11 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use agent::random_text;
+use common::api::cluster::PROTOCOL;
 use common::api::{ApplicationView, Endpoint, Form, Json, Names, NoQuery};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::plan::PlanItem;
+use common::protocol::Feature;
 use node::tls::Tls;
 use pacemaker_client::{Client, ResponseForm};
 use serde::Serialize;
@@ -213,6 +215,16 @@ impl Connection {
         let key = idempotency_key()?;
         let response = self.client.change(endpoint, names, body, Some(&key)).await;
         response.map_err(self.failed(action))
+    }
+
+    /// True if every pacemaker has a feature.
+    pub(crate) async fn supports(&self, feature: Feature, action: &str) -> CommandResult<bool> {
+        match self.client.get(&PROTOCOL, (), &NoQuery {}).await {
+            Ok(view) => Ok(view.protocol.supports(feature)),
+            // Older pacemakers lack the endpoint.
+            Err(error) if error.status() == Some(404) => Ok(false),
+            Err(error) => Err(self.failed(action)(error)),
+        }
     }
 
     /// Fails if the workspace does not exist, because a misspelled one looks like an empty one.

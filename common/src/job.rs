@@ -239,6 +239,10 @@ impl Job {
         };
         if self.kind == JobKind::Run {
             "its changes remain, and it is not run again automatically"
+        } else if self.point.is_some() && has_started(StepName::Start) {
+            "the point is restored, but the application has not started"
+        } else if self.point.is_some() {
+            "the application has the definition and the data that it had"
         } else if self.kind.is_about_data() {
             "the service keeps the data that it had"
         } else if self.kind == JobKind::Delete {
@@ -285,6 +289,15 @@ pub struct Job {
     /// The user or token that requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The jobs that it has begun as its parts, each with a log of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<JobId>,
+    /// The job that it is a part of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<JobId>,
+    /// The number of the point that it returns to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point: Option<u64>,
 }
 
 /// The sentence about a build that waits until one of these `jobs` has been built on `node`.

@@ -107,6 +107,9 @@ fn ended(job: &Job, urls: &[String]) -> String {
             format!("Job {id} is done: release {version_number} is removed from its nodes.\n")
         }
         JobKind::Run => format!("Job {id} is done: the command ended with exit code 0.\n"),
+        JobKind::Restore if let Some(point) = job.point => {
+            format!("Job {id} is done: point {point} is restored.\n")
+        }
         JobKind::Backup | JobKind::Restore | JobKind::Move => {
             return format!(
                 "Job {id} is done: the {} is complete.",

@@ -5,7 +5,9 @@ mod restore;
 use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
-use common::api::protection::{Approvers, BEGIN, END, ProtectionView, SET_APPROVERS, VIEW};
+use common::api::protection::{
+    Approvers, BEGIN, END, ProtectionView, ReturnRequest, SET_APPROVERS, VIEW, quoted,
+};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationName;
 use common::user::UserName;
@@ -24,9 +26,9 @@ const POINTS_IN_STATUS: usize = 3;
 #[command(after_long_help = "\
   pm protect shop --approver laura   # the first time
   pm protect shop                    # lists the points to return to
-  pm protect shop --restore 12
-  pm protect --approver omar         # replaces the approvers of all applications
-With --format json, a restore prints the result of each step, and then the point.")]
+  pm protect shop --restore 12       # the definition and the data
+  pm protect shop --restore 12 --no-data
+  pm protect --approver omar         # replaces the approvers of all applications")]
 pub(crate) struct ProtectArguments {
     /// The application.
     #[arg(required_unless_present = "approver")]
@@ -34,9 +36,18 @@ pub(crate) struct ProtectArguments {
     /// A user who may approve risky requests; repeat it for several.
     #[arg(long, value_name = "USER")]
     approver: Vec<UserName>,
-    /// Bring back the data and the release of this point.
+    /// Bring back the code, the settings and the data of this point.
     #[arg(long, value_name = "POINT", conflicts_with_all = ["approver", "off"])]
     restore: Option<u64>,
+    /// Leave the data as it is.
+    #[arg(long, requires = "restore")]
+    no_data: bool,
+    /// Only show what the restore would change.
+    #[arg(long, id = "dry-run", requires = "restore")]
+    dry_run: bool,
+    /// Do not wait for the end of the restore.
+    #[arg(long, requires = "restore")]
+    detach: bool,
     /// Do not ask before restoring.
     #[arg(long, short, requires = "restore")]
     yes: bool,
@@ -69,15 +80,23 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
                 format!("it has no point {number} from the last week"),
             );
             error.next(format!(
-                "`pm status {}` lists the points",
+                "`pm protect {}` lists the points",
                 typed_application(&application)
             ))
         };
-        let point = restore::remainder(connection, &application, point.ok_or_else(missing)?)?;
-        if !arguments.yes {
-            restore::ask(&application, &point)?;
-        }
-        return restore::run(connection, &application, &point).await;
+        let restore = restore::Restore {
+            connection,
+            name,
+            application: &application,
+            point: point.ok_or_else(missing)?,
+            request: ReturnRequest {
+                point: number,
+                no_data: arguments.no_data,
+            },
+            is_confirmed: arguments.yes || arguments.dry_run,
+            detaches: arguments.detach,
+        };
+        return restore.run().await;
     }
     if arguments.off {
         connection
@@ -120,6 +139,12 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points: usize)
         application.name,
         approvers.join(", ")
     );
+    if !view.uncovered.is_empty() {
+        text += &format!(
+            "Points lack {}, for want of backups.\n",
+            quoted(&view.uncovered)
+        );
+    }
     for service in &application.services {
         if let Some(owner) = &service.of {
             text += &format!(

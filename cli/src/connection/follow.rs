@@ -2,7 +2,7 @@
 //!
 //! The job belongs to the cluster: whatever happens here, it continues there.
 
-use std::cell::{Cell, RefCell};
+mod output;
 use std::time::Duration;
 
 use common::api::JobView;
@@ -12,13 +12,13 @@ use common::job::{Job, JobState, Step, StepName};
 use common::time::Span;
 use tokio::time::Instant;
 
+use self::output::{JobOutput, Parts};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
-/// The time between two requests to a cluster that does not respond.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Steps that take less than this share one line, so that the slow ones stand out.
 const NOTICEABLE: Span = Span(250);
 /// The exit code of an interrupted process, by the convention of shells.
@@ -32,15 +32,10 @@ pub(crate) async fn follow(
     job: JobId,
     action: &str,
 ) -> CommandResult<JobView> {
-    let output = JobOutput {
-        connection,
-        job,
-        offset: Cell::new(0),
-        partial: RefCell::new(Vec::new()),
-        last: RefCell::new(None),
-    };
+    let (output, parts) = (JobOutput::new(connection, job), Parts::new(connection));
     let view = tokio::select! {
-        view = follow_steps(connection, job, action) => view?,
+        view = follow_steps(connection, job, &parts, action) => view?,
+        () = parts.stream() => unreachable_stream(),
         () = output.stream() => unreachable_stream(),
         interrupted = tokio::signal::ctrl_c() => {
             connection.progress.clear();
@@ -51,6 +46,7 @@ pub(crate) async fn follow(
         }
     };
     output.rest().await;
+    parts.rest().await;
     connection.progress.clear();
     match view.job.state {
         JobState::Succeeded => Ok(view),
@@ -120,7 +116,12 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     error
 }
 
-async fn follow_steps(connection: &Connection, job: JobId, action: &str) -> CommandResult<JobView> {
+async fn follow_steps(
+    connection: &Connection,
+    job: JobId,
+    parts: &Parts<'_>,
+    action: &str,
+) -> CommandResult<JobView> {
     let mut after = Generation(0);
     let mut shown = StepsShown::default();
     let mut silent_since: Option<Instant> = None;
@@ -131,6 +132,7 @@ async fn follow_steps(connection: &Connection, job: JobId, action: &str) -> Comm
                 let Some(view) = view else { continue };
                 after = view.generation;
                 shown.show(connection, &view);
+                parts.update(&view.job.parts);
                 if view.job.state.is_final() {
                     return Ok(view);
                 }
@@ -149,7 +151,7 @@ async fn follow_steps(connection: &Connection, job: JobId, action: &str) -> Comm
                         ))
                         .job(job));
                 }
-                host::delay(RETRY_INTERVAL).await;
+                host::delay(output::RETRY_INTERVAL).await;
             }
             Err(error) => return Err(CommandError::api(action, &connection.url, &error).job(job)),
         }
@@ -161,6 +163,8 @@ async fn follow_steps(connection: &Connection, job: JobId, action: &str) -> Comm
 struct StepsShown {
     ended: Vec<StepName>,
     current_step: Option<StepName>,
+    /// The number of printed findings.
+    findings: usize,
 }
 
 impl StepsShown {
@@ -179,6 +183,10 @@ impl StepsShown {
         }
         if view.job.state.is_final() {
             closing_lines(&view.job).for_each(|line| progress.line(&line));
+        }
+        for finding in view.story.findings.iter().skip(self.findings) {
+            self.findings += 1;
+            progress.item(finding);
         }
         let current = view
             .job
@@ -231,77 +239,7 @@ pub(crate) fn step_line(step: &Step) -> String {
         .to_owned()
 }
 
-/// The output of a job's commands, shown line by line.
-struct JobOutput<'a> {
-    connection: &'a Connection,
-    job: JobId,
-    offset: Cell<u64>,
-    /// The beginning of a line whose end has not arrived yet.
-    partial: RefCell<Vec<u8>>,
-    /// The last line that was printed and not empty.
-    last: RefCell<Option<String>>,
-}
-
-/// The longest line that is not split.
-const LINE_MAX_BYTES: usize = 16 * 1024;
-
-impl JobOutput<'_> {
-    /// Prints output as it arrives, and never returns: `follow_steps` notices the end of the job.
-    async fn stream(&self) {
-        while !self.step(true).await {}
-        std::future::pending::<()>().await;
-    }
-
-    /// Prints the rest of the output once the job has ended.
-    async fn rest(&self) {
-        while !self.step(false).await {}
-        let partial = self.partial.take();
-        if !partial.is_empty() {
-            self.show(&partial);
-        }
-    }
-
-    /// Reads once. Returns true if there is no more.
-    async fn step(&self, follow: bool) -> bool {
-        let client = &self.connection.client;
-        match client.job_log(self.job, self.offset.get(), follow).await {
-            Ok(chunk) => {
-                self.offset.set(chunk.next_offset);
-                self.push(&chunk.bytes);
-                chunk.is_end || (!follow && chunk.bytes.is_empty())
-            }
-            Err(error) if follow && error.is_unreachable() => {
-                host::delay(RETRY_INTERVAL).await;
-                false
-            }
-            // Some jobs have no log, only steps.
-            Err(_) => true,
-        }
-    }
-
-    fn push(&self, bytes: &[u8]) {
-        let mut partial = self.partial.borrow_mut();
-        partial.extend_from_slice(bytes);
-        while let Some(end) = partial.iter().position(|byte| *byte == b'\n') {
-            self.show(&partial[..end]);
-            partial.drain(..=end);
-        }
-        if partial.len() > LINE_MAX_BYTES {
-            self.show(&partial);
-            partial.clear();
-        }
-    }
-
-    fn show(&self, line: &[u8]) {
-        let line = heart::process::last_output::render(line);
-        self.connection.inform(&format!("    | {line}"));
-        if !line.trim().is_empty() {
-            self.last.replace(Some(line));
-        }
-    }
-}
-
-/// `JobOutput::stream` never returns.
+/// The streams of output never return.
 fn unreachable_stream() -> JobView {
     unreachable!("the output stream never ends")
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::comparison::Difference;
 use super::sessions::LogInRequest;
-use super::{Access, Endpoint, Json, NoQuery};
+use super::{Access, Endpoint, JobStarted, Json, NoQuery};
 use crate::id::{ApplicationId, ServiceName, VersionNumber};
 use crate::node::Role;
 use crate::rights::UserRole;
@@ -43,6 +43,17 @@ pub const END: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
 )
 .role(UserRole::Operator)
 .answers(204);
+
+/// Return to a point.
+pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/protection/return",
+        "return to a point",
+        "Give a protected application the definition and the data of a point",
+    )
+    .role(UserRole::Developer)
+    .answers(202)
+    .compared();
 
 /// Replace the approvers.
 pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> = Endpoint::put(
@@ -89,6 +100,17 @@ pub struct Approvers {
     pub approvers: BTreeSet<UserName>,
 }
 
+/// A request to return to a point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReturnRequest {
+    /// The number of the point.
+    pub point: u64,
+    /// `true`: bring back only the definition, and leave the data as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_data: bool,
+}
+
 /// The protection of an application.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProtectionView {
@@ -100,10 +122,13 @@ pub struct ProtectionView {
     pub points: Vec<ReturnPoint>,
     /// The requests about the application that wait.
     pub requests: Vec<ApprovalView>,
+    /// The services that no point has, because they have no backups.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub uncovered: BTreeSet<ServiceName>,
 }
 
 /// A state of an application that can be restored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReturnPoint {
     /// The number that users see.
     pub number: u64,
@@ -118,12 +143,64 @@ pub struct ReturnPoint {
     pub deleted: BTreeSet<ServiceName>,
     /// The first operations that came after it, each with its author.
     pub before: Vec<String>,
+    /// True if it has the whole definition. Points from before protocol version 6 have only their release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_definition: bool,
+    /// True if a change of settings came after it, which is undone without the data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_setting: bool,
+    /// The time of the data in its oldest backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_at: Option<Timestamp>,
+    /// The services that it never had, because they have no backups, or because of a failure or a limit.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lacks: BTreeSet<ServiceName>,
+}
+
+impl ReturnPoint {
+    /// The smallest command that undoes what came after it. `application` is the name as it is typed.
+    #[must_use]
+    pub fn undo_command(&self, application: &str) -> String {
+        let flag = if self.is_setting { " --no-data" } else { "" };
+        format!("pm protect {application} --restore {}{flag}", self.number)
+    }
+
+    /// The effects of restoring its data, as sentences.
+    #[must_use]
+    pub fn describe_rewind(&self) -> Vec<String> {
+        let rewound = (!self.services.is_empty()).then(|| {
+            let (names, time) = (quoted(self.services.keys()), self.data_at.unwrap_or(self.at));
+            format!("the data of {names} goes back to {time}, and what was written since is set aside for a week")
+        });
+        let deleted = self.deleted.iter().map(|service| {
+            format!("this point's data of `{service}` was deleted, so it is not restored. If the service itself was deleted, it comes back empty, and `pm service show` lists its remaining backups")
+        });
+        let lacking = (!self.lacks.is_empty()).then(|| {
+            format!(
+                "the data of {} stays as it is, because the point lacks it",
+                quoted(&self.lacks)
+            )
+        });
+        rewound.into_iter().chain(deleted).chain(lacking).collect()
+    }
+}
+
+/// The names of services, for a sentence.
+pub fn quoted<'a>(names: impl IntoIterator<Item = &'a ServiceName>) -> String {
+    let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
+    names.join(", ")
 }
 
 impl fmt::Display for ReturnPoint {
     /// Lists what it consists of.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let release = self.release.map(|number| format!("release {number}"));
+        let release = match self.release {
+            Some(number) if self.has_definition => {
+                Some(format!("release {number} with all settings"))
+            }
+            Some(number) => Some(format!("release {number}")),
+            None => self.has_definition.then(|| "all settings".to_owned()),
+        };
         let services = self.services.iter().map(|(name, backup)| match backup {
             Some(number) => format!("backup {number} of `{name}`"),
             None => format!("the archive of `{name}`"),
@@ -132,7 +209,11 @@ impl fmt::Display for ReturnPoint {
         if parts.is_empty() {
             return f.write_str("no release and no data");
         }
-        f.write_str(&parts.join(", "))
+        f.write_str(&parts.join(", "))?;
+        if !self.lacks.is_empty() {
+            write!(f, "; not {}", quoted(&self.lacks))?;
+        }
+        Ok(())
     }
 }
 

@@ -181,6 +181,7 @@ features! {
         IndependentRestores: "restores of missing databases and broken servers, and tests of archives",
         RecentClusterBackups: "backups of the cluster after each change",
         TypedChanges: "the proposed approvers of a request, and the changed variables of a release",
+        WholePoints: "points that own their definition, and returning to one in a job",
     ],
 }
 

@@ -113,7 +113,9 @@ commands! {
     users::tokens { CreateToken, RevokeToken, #[serde(rename = "NoteTokenUse")] RecordTokenUse }
     protection { Protect, SetApprovers }
     protection::approvals { AskApproval, DecideApproval, UseApproval }
-    protection::points { MarkPoint }
+    protection::marks { MarkPoint }
+    protection::points { MakePoint }
+    procedures::returning { ReturnToPoint }
     registries { SetRegistry }
     releases::change { ChangeSettings }
     releases::reveal { RevealVariable }

@@ -17,6 +17,7 @@ mod document;
 mod operations;
 mod previews;
 mod release_effects;
+mod returning;
 mod risks;
 mod rollbacks;
 pub(crate) mod stopping;
@@ -68,7 +69,7 @@ impl State {
             id, settings, overrides, attached, keep, domains, rules, added_crons, repository, previews, stopped,
             // The platform's own records, and those that belong to the data or to the name.
             workspace: _, name: _, last_version: _, versions: _, current: _, previous: _, exclusive_owner: _,
-            handover: _, job: _, runs: _, switch: _, warm: _, changed: _, crons: _, crons_version: _,
+            handover: _, job: _, procedure: _, runs: _, switch: _, warm: _, changed: _, crons: _, crons_version: _,
             crons_changed: _, cron_key: _, gone: _, services: _, data_node: _, is_held: _, has_files: _, lost: _,
             last_builder: _, serves: _, upgrade: _, old_data: _, replication: _, file_standby: _,
             servers: _, backups: _, rotations: _,

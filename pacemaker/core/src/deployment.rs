@@ -195,7 +195,8 @@ impl State {
     ) -> Option<JobId> {
         let id = self.deployed_to(workspace, name)?.id;
         let application = self.applications.get_mut(&id)?;
-        let job = application.job.take()?;
+        let job = application.busy_with()?;
+        (application.job, application.procedure) = (None, None);
         (
             application.switch,
             application.update,

@@ -43,6 +43,7 @@ pub mod nodes;
 pub mod notifications;
 pub mod plan;
 mod plan_builder;
+pub mod procedures;
 pub mod protection;
 pub mod records;
 mod registries;

@@ -81,10 +81,20 @@ pub const FINAL_BACKUPS_MAX: usize = 1_000;
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);
 /// How long the changes to a protected application can be undone: long enough to notice them after a long weekend.
 pub const PROTECTED_PERIOD: Span = Span::seconds(7 * 24 * 60 * 60);
-/// The age up to which a backup serves as a point to return to. A deployment and its commands then share one.
+/// The age up to which a backup serves the point before a change of settings. Several such changes then share one.
 pub const RECENT_BACKUP: Span = Span::seconds(10 * 60);
-/// The points of an application after which only a new backup makes another. That adds at most a thousand in a week.
-pub const POINTS_MAX: usize = 200;
+/// The points of an application in a week: one every ten minutes, day and night.
+pub const POINTS_MAX: usize = 1_000;
+/// The definitions of an application's points, as JSON. They are in the state, and a usual one has 5 kB.
+pub const POINT_DEFINITIONS_MAX_BYTES: u64 = 8 << 20;
+/// The share of a pacemaker's disk that the backups and packages of all points may take.
+pub const POINTS_DISK_PERCENT: u64 = 25;
+/// The share of that disk that they leave free for live data, in addition to the next round of scheduled backups.
+pub const POINTS_LEAVE_FREE_PERCENT: u64 = 10;
+/// The requests that wait for the backups of one application's points: more than its one-off commands.
+pub const WAITING_REQUESTS_MAX: usize = 32;
+/// How soon such a request must be repeated. After that, the same request is a new one, and needs new backups.
+pub const WAITING_REQUEST_TTL: Span = Span::seconds(60);
 /// The requests that wait for an approver: more than people would read.
 pub const APPROVAL_REQUESTS_MAX: usize = 100;
 /// The window of point-in-time recovery: as far back as the nightly backups reach.

@@ -1,25 +1,30 @@
 //! Protected applications: whatever a token does to one can be undone for a week.
 //!
 //! ```text
-//! a request that may write to data ──► MarkPoint, after backups if needed ──► the request
+//! a request that may write to data ──► MakePoint, after backups if needed ──► the request
 //! one that would end the guarantee ──► AskApproval ──► Approve ──► the same request ──► UseApproval
 //! ```
 //! The API decides which requests are of which kind (`pacemaker/src/http/protection`). This file begins and ends a
-//! protection; read `points` and `approvals` next.
+//! protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a point.
 
 pub(crate) mod approvals;
+mod budget;
+mod changes;
+pub(crate) mod marks;
+mod plan;
 pub(crate) mod points;
 
 use std::collections::BTreeSet;
 
-use common::api::protection::ProtectionView;
+use common::api::protection::{ProtectionView, ReturnPoint};
 use common::id::{ApplicationId, NodeId};
 use common::protocol::Feature;
 use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
-pub use self::points::PointReadiness;
+pub use self::changes::NeededPoint;
+pub use self::plan::{GapHandling, PointDepth, PointGap, PointPlan, PointRequest};
 use crate::limits::PROTECTED_PERIOD;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
@@ -76,10 +81,18 @@ impl LogCommand for Protect {
             }
             Some(_) | None => {}
         }
+        let uncovered = state.services_without_backups(state.find_application(self.application)?);
+        let accepted = state.supports(Feature::WholePoints).then_some(uncovered);
         if let Some(application) = change.application(self.application) {
-            let points = Vec::new();
             let known = application.protection.take();
-            let protection = known.unwrap_or_else(|| Box::new(Protection { since, points }));
+            let mut protection = known.unwrap_or_else(|| {
+                Box::new(Protection {
+                    since,
+                    ..Protection::default()
+                })
+            });
+            // Any token may repeat this command, so it accepts no later services.
+            protection.accepted = protection.accepted.or(accepted);
             application.protection = self.approvers.is_some().then_some(protection);
             for backups in application.backups.values_mut() {
                 backups.is_protected = self.approvers.is_some();
@@ -193,6 +206,20 @@ impl State {
         })
     }
 
+    /// A point of the last week.
+    pub(crate) fn find_point<'a>(
+        &self,
+        application: &'a Application,
+        number: u64,
+        now: Timestamp,
+    ) -> Result<&'a ReturnPoint, Rejection> {
+        let point = application.point(number);
+        point.filter(|point| now.since(point.at) <= PROTECTED_PERIOD).ok_or_else(|| {
+            let typed = self.typed(application.id);
+            RejectionCode::Invalid.with(format!("there is no point {number} from the last week: `pm protect {typed}` lists the points"))
+        })
+    }
+
     /// The protection of an application, as the API shows it.
     ///
     /// # Errors
@@ -202,7 +229,8 @@ impl State {
         id: ApplicationId,
         now: Timestamp,
     ) -> Result<ProtectionView, Rejection> {
-        let Some(protection) = &self.find_application(id)?.protection else {
+        let application = self.find_application(id)?;
+        let Some(protection) = &application.protection else {
             return Ok(ProtectionView::default());
         };
         let mut points = protection.points.clone();
@@ -215,6 +243,7 @@ impl State {
             approvers: self.approvals.approvers.clone(),
             points,
             requests: requests.map(|request| request.view.clone()).collect(),
+            uncovered: self.services_without_backups(application),
         })
     }
 }

@@ -35,6 +35,7 @@ use crate::records::network::ClusterNetwork;
 use crate::records::nodes::{JoinGrant, NodeRecord, NodeSummary};
 use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
+use crate::records::procedures::Procedure;
 use crate::records::protection::Approvals;
 use crate::records::services::Offers;
 use crate::records::settings::{Registry, Sealed};
@@ -181,6 +182,9 @@ pub struct State {
     /// The deployments in progress that end with a copy of data, by their targets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) transfers: BTreeMap<ApplicationId, DataTransfer>,
+    /// The running jobs that consist of other jobs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) procedures: BTreeMap<JobId, Procedure>,
     /// The approvers of protected applications, and the requests that wait for them.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub(crate) approvals: Approvals,
@@ -343,7 +347,7 @@ impl State {
         self.visible_jobs(application, before, |_| true, limit, |_| true)
     }
 
-    /// The same for applications for which `is_visible` returns true.
+    /// The same for applications for which `is_visible` returns true. A job stands for its parts.
     pub fn visible_jobs(
         &self,
         application: Option<ApplicationId>,
@@ -357,6 +361,11 @@ impl State {
             .rev()
             .map(|record| &record.job)
             .filter(|job| is_listed(job.kind))
+            .filter(|job| {
+                job.parent
+                    .and_then(|id| self.job(id))
+                    .is_none_or(|parent| !is_listed(parent.kind))
+            })
             .filter(|job| before.is_none_or(|before| job.id < before))
             .filter(|job| application.is_none_or(|application| job.application == application))
             .filter(|job| is_visible(job.application))

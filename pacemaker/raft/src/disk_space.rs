@@ -110,6 +110,7 @@ fn is_essential(command: &Command) -> bool {
         | Command::DecideApproval(_)
         | Command::UseApproval(_)
         | Command::MarkPoint(_)
+        | Command::MakePoint(_)
         | Command::Protect(_)
         | Command::RecordTransfer(_)
         | Command::ForgetPackages(_) => true,

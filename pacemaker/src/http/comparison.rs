@@ -4,6 +4,7 @@
 //! A real change is first rehearsed on a copy too, so that its job can be stored with its comparison.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::to_bytes;
@@ -14,11 +15,12 @@ use common::api::ProblemCode;
 use common::api::comparison::{Difference, DryRun, comparison_id};
 use common::api::stories::JobStory;
 use common::digest::Digest;
-use common::id::Generation;
+use common::id::ApplicationId;
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Outcome, Rejection};
 use pacemaker_core::definition::{Baseline, Rehearsal};
+use pacemaker_core::protection::NeededPoint;
 use serde_json::{Value, json};
 
 use super::Api;
@@ -167,15 +169,15 @@ pub(super) async fn dry_run(
 #[derive(Clone)]
 struct Compared(Vec<Difference>);
 
-/// Runs a real request on a copy of the state. Returns the last log index before it, the state after it, and its
+/// Runs a real request on a copy of the state. Returns the points that it needs, the state after it, and its
 /// comparison; or else the response that refuses it.
 pub(super) async fn try_out(
     api: &Api,
     request: Request,
     next: Next,
-) -> Result<(Generation, State, Vec<Difference>), Response> {
-    let copy = api.replica.copy().state;
-    let before = copy.applied();
+) -> Result<(BTreeMap<ApplicationId, NeededPoint>, State, Vec<Difference>), Response> {
+    let before = api.replica.copy().state;
+    let copy = before.clone();
     let handled = TRY_OUT.scope((), async {
         (next.run(request).await, COPY.with(RefCell::take))
     });
@@ -183,7 +185,7 @@ pub(super) async fn try_out(
         .scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled))
         .await;
     match response.extensions_mut().remove() {
-        Some(Compared(comparison)) => Ok((before, after, comparison)),
+        Some(Compared(comparison)) => Ok((before.points_before(&after), after, comparison)),
         None => Err(response),
     }
 }

@@ -13,6 +13,11 @@ pub(super) fn protocol_of(request: &HeaderMap) -> ProtocolVersion {
     ProtocolVersion::from_header(request.get(RELEASE).and_then(|value| value.to_str().ok()))
 }
 
+/// True for a request from a `pm` that lacks a feature. Other programs name no protocol version.
+pub(super) fn is_from_older_pm(request: &HeaderMap, feature: Feature) -> bool {
+    request.contains_key(RELEASE) && !protocol_of(request).supports(feature)
+}
+
 /// An old heart ignores `shared_directories` and `keep`, but it runs scripts, and reports their output.
 const REFUSAL: &str = "echo 'the pm of this node is too old for shared directories and kept paths: upgrade it' >&2; exit 1";
 

@@ -3,24 +3,26 @@
 //! `policy` says how protection applies to each endpoint, and `guard` enforces that.
 
 pub(super) mod guard;
+mod points;
 pub(super) mod policy;
 mod request;
 
 use std::sync::Arc;
 
-use common::api::NoQuery;
 use common::api::protection::{
-    APPROVE, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, SET_APPROVERS,
-    VIEW,
+    APPROVE, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, RETURN,
+    ReturnRequest, SET_APPROVERS, VIEW,
 };
 use common::api::sessions::LogInRequest;
+use common::api::{JobStarted, NoQuery};
 use common::id::ApplicationId;
 use common::rights::UserRole;
-use pacemaker_core::command::{Command, DecideApproval, Protect, SetApprovers};
+use pacemaker_core::command::{Command, DecideApproval, Protect, ReturnToPoint, SetApprovers};
 use pacemaker_core::records::users::Scope;
 
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
+use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, sessions};
@@ -30,6 +32,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&VIEW, view),
         typed(&BEGIN, begin),
         typed(&END, end),
+        typed(&RETURN, return_to_point),
         typed(&SET_APPROVERS, set_approvers),
         typed(&REQUESTS, async |api, call: Call| {
             Ok(visible_requests(&api, &call.caller))
@@ -68,6 +71,18 @@ async fn end(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
         approvers: None,
     });
     api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn return_to_point(
+    api: Arc<Api>,
+    call: Call<ApplicationId, NoQuery, ReturnRequest>,
+) -> ApiResult<JobStarted> {
+    let command = Command::ReturnToPoint(ReturnToPoint {
+        application: call.path,
+        point: call.body.point,
+        keeps_data: call.body.no_data,
+    });
+    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
 async fn set_approvers(api: Arc<Api>, call: Call<(), NoQuery, Approvers>) -> ApiResult<()> {

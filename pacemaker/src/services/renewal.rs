@@ -38,7 +38,7 @@ impl ServiceDuty {
         }
         let is_idle = |state: &State| {
             let application = state.applications().get(&application);
-            let is_busy = application.is_some_and(|application| application.job.is_some());
+            let is_busy = application.is_some_and(|application| application.busy_with().is_some());
             (!is_busy).then_some(())
         };
         replica.wait_for(is_idle).await;

@@ -2,9 +2,9 @@
 //! it. Making it changes nothing.
 
 use common::api::applications::{ProjectFacts, SuggestedService};
-use common::api::cluster::PROTOCOL;
+
 use common::api::settings::SettingChange;
-use common::api::{ApplicationView, DeployRequest, NoQuery};
+use common::api::{ApplicationView, DeployRequest};
 use common::id::ApplicationName;
 use common::origin::Origin;
 use common::plan::PlanItem;
@@ -53,7 +53,12 @@ impl Plan {
             "deploy `{name}` from {label} to workspace `{}`",
             connection.workspace
         );
-        let support = cluster_support(connection, &action).await?;
+        let is_current = connection.supports(Feature::Deployments, &action).await?;
+        let support = if is_current {
+            ClusterSupport::Current
+        } else {
+            ClusterSupport::Older
+        };
         let manifest = fit_runtimes(connection, arguments, manifest, support).await?;
         // It does not exist before its first deployment.
         let before = connection.application(&name).await.ok();
@@ -162,15 +167,6 @@ impl Plan {
             };
         }
         request
-    }
-}
-
-async fn cluster_support(connection: &Connection, action: &str) -> CommandResult<ClusterSupport> {
-    match connection.client.get(&PROTOCOL, (), &NoQuery {}).await {
-        Ok(view) if view.protocol.supports(Feature::Deployments) => Ok(ClusterSupport::Current),
-        // Older pacemakers lack the endpoint.
-        Err(error) if error.status() != Some(404) => Err(connection.failed(action)(error)),
-        Ok(_) | Err(_) => Ok(ClusterSupport::Older),
     }
 }
 

@@ -133,6 +133,9 @@ pub(super) fn job_state(job: &Job) -> Markup {
 
 /// The title of a job.
 pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String {
+    if let Some(point) = job.point {
+        return format!("Return to point {point}");
+    }
     let mut versions = application.into_iter().flat_map(|view| &view.versions);
     let created = versions.find(|one| one.id == job.version && one.created == job.created);
     if let Some(repeated) = created.filter(|one| one.repeats.is_some()) {

@@ -33,7 +33,7 @@ impl State {
         let current = application.current_version()?;
         let before = application.warm?.version;
         let is_possible = self.supports(Feature::AutomaticRollbacks)
-            && application.job.is_none()
+            && application.busy_with().is_none()
             && before < current.number
             && has_reached(self, application, before, Level::Healthy)
             && self.has_stayed_up(application, before);

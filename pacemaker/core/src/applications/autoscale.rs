@@ -113,7 +113,7 @@ impl State {
         let idle = self
             .applications
             .values()
-            .filter(|one| one.job.is_none() && !one.is_held && one.stopped.is_none());
+            .filter(|one| one.busy_with().is_none() && !one.is_held && one.stopped.is_none());
         let current = idle.filter_map(|one| Some((one, one.current_version()?)));
         let types = current.flat_map(|(one, version)| {
             version

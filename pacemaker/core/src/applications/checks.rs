@@ -84,7 +84,7 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
             application.name
         )));
     }
-    match application.job {
+    match application.busy_with() {
         None => Ok(()),
         Some(job) => Err(RejectionCode::Busy.with(format!(
             "job {job} of application `{}` is still running: wait for it, or abort it",

@@ -87,7 +87,7 @@ impl State {
         };
         let may_delete = || {
             application.serves.is_none()
-                && application.job.is_none()
+                && application.busy_with().is_none()
                 && application.services.iter().all(is_saved)
         };
         (now >= due && may_delete()).then_some(notice)

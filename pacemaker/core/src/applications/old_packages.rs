@@ -117,7 +117,7 @@ impl LogCommand for ForgetDeleted {
 /// True for a stopped version that neither a rollback, a job nor a backup needs.
 fn is_dispensable(application: &Application, version: &Version) -> bool {
     let number = Some(version.number);
-    application.job.is_none()
+    application.busy_with().is_none()
         && application.runs.is_empty()
         && version.goal != VersionGoal::Running
         && version.number.0 != application.last_version

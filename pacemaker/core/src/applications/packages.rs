@@ -167,6 +167,7 @@ impl State {
             .flat_map(Version::packages)
             .chain(self.backup_contents())
             .chain(self.deleted_packages())
+            .chain(self.point_packages())
     }
 
     /// Every committed package by digest.

@@ -84,7 +84,7 @@ impl State {
                 .rev()
                 .map(|version| self.version_view(application, version))
                 .collect(),
-            job: application.job,
+            job: application.busy_with(),
             urls: current
                 .map(|version| self.urls(application, version, addresses))
                 .unwrap_or_default(),

@@ -249,7 +249,7 @@ impl State {
     }
 
     /// Refuses a restore that has no machine to run on.
-    pub(super) fn check_restorable(
+    pub(crate) fn check_restorable(
         &self,
         application: &Application,
         service: &ServiceName,

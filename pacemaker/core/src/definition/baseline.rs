@@ -11,8 +11,9 @@ use common::time::Timestamp;
 use super::compare::Effect;
 use super::define::{Define, Operation};
 use super::release_effects::{ReleaseChange, unpromoted};
+use super::returning::silenced_channels;
 use super::risks::{endangered_data, opened_access};
-use crate::command::Command;
+use crate::command::{Command, ReturnToPoint};
 use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::definitions::{DataSource, Definition};
@@ -28,6 +29,8 @@ pub struct Baseline {
     running: Definition,
     current: Option<VersionNumber>,
     job: Option<JobId>,
+    /// The command, if the application returns to a point.
+    returning: Option<ReturnToPoint>,
 }
 
 /// The effects that commands would have.
@@ -61,6 +64,11 @@ impl Baseline {
         {
             subjects.extend(names_of(Scope::Application(*original)));
         }
+        let returning = if let Command::ReturnToPoint(command) = command {
+            Some(*command)
+        } else {
+            None
+        };
         for (workspace, name) in subjects {
             if !known
                 .iter()
@@ -76,6 +84,7 @@ impl Baseline {
                     name,
                     current,
                     job,
+                    returning,
                 });
             }
         }
@@ -113,7 +122,8 @@ impl Baseline {
         let mut wanted = next
             .into_iter()
             .fold(state.definition_of(application), Definition::rolled_back);
-        let notes = self.transfer_effects(state, application, &mut wanted);
+        let mut notes = self.transfer_effects(state, application, &mut wanted);
+        notes.extend(self.protection_effects(state, application, &mut wanted));
         let mut effects = self.running.differences(&wanted);
         effects.extend(notes);
         // The rules of commands apply at once, and stay if the release fails.
@@ -145,8 +155,12 @@ impl Baseline {
                 next: starts.unwrap_or(next),
                 ..change
             };
-            effects.extend(starts.revived_secrets());
-            effects.extend(starts.migrated_data());
+            if self.returning.is_none() {
+                effects.extend(starts.revived_secrets());
+            }
+            if self.returning.is_none_or(|command| command.keeps_data) {
+                effects.extend(starts.migrated_data());
+            }
             effects.extend(starts.undeployed_files());
             effects.extend(change.written_files(&self.running, reports));
             if switches {
@@ -154,6 +168,25 @@ impl Baseline {
             } else if job.is_some_and(|job| job.kind == JobKind::Deploy) {
                 effects.extend(started.map(unpromoted));
             }
+        }
+        effects
+    }
+
+    /// The effects that only a protected application has.
+    fn protection_effects(
+        &self,
+        state: &State,
+        application: &Application,
+        wanted: &mut Definition,
+    ) -> Vec<Effect> {
+        let point = self
+            .returning
+            .and_then(|command| Some((application.point(command.point)?, !command.keeps_data)));
+        let mut effects = point.map_or_else(Vec::new, |point| {
+            state.return_effects(application, point, &self.running, wanted)
+        });
+        if application.protection.is_some() {
+            effects.extend(silenced_channels(&self.running, wanted));
         }
         effects
     }

@@ -71,11 +71,7 @@ impl State {
 impl DeletedApplication {
     /// The packages of its last release.
     pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
-        let all = self.definition.code.iter();
-        let toolchains = all.clone().flat_map(|code| code.spec.toolchains());
-        all.flat_map(|code| code.package.iter().chain([&code.source]))
-            .chain(toolchains.map(|toolchain| &toolchain.package))
-            .filter(|package| !package.is_empty())
+        self.definition.packages()
     }
 }
 

@@ -51,7 +51,7 @@ impl State {
     #[must_use]
     pub fn outdated_previews(&self) -> Vec<(ApplicationId, WorkspaceStub)> {
         let all = self.applications.values().filter(|one| {
-            self.supports(Feature::Previews) && one.current.is_some() && one.job.is_none()
+            self.supports(Feature::Previews) && one.current.is_some() && one.busy_with().is_none()
         });
         let outdated = all.filter_map(|preview| {
             let original = self

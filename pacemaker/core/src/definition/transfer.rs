@@ -17,10 +17,10 @@ use crate::data::backups::{BackupTask, OrderBackup};
 use crate::instances::{has_no_process, is_silent};
 use crate::jobs::waiting_step;
 use crate::log_command::LogCommand as _;
-use crate::records::applications::Application;
+use crate::records::applications::{Application, Version};
 use crate::records::definitions::{DataSource, DataTransfer, TransferStage};
 use crate::records::jobs::JobRecord;
-use crate::records::outcome::{Rejection, RejectionCode, stale};
+use crate::records::outcome::{Rejection, RejectionCode, stale, wait_until};
 use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
@@ -89,11 +89,15 @@ impl State {
 
     /// True if no process of an application can write.
     pub(super) fn is_quiet(&self, application: &Application) -> bool {
-        let mut instances = application
+        application
             .versions
             .values()
-            .flat_map(|version| self.instances_of(version));
-        instances.all(|one| {
+            .all(|version| self.has_no_writers(version))
+    }
+
+    /// The same for one of its releases.
+    pub(crate) fn has_no_writers(&self, version: &Version) -> bool {
+        self.instances_of(version).all(|one| {
             !one.wants_process() && (has_no_process(one.seen.state) || is_silent(self, one))
         })
     }
@@ -134,13 +138,6 @@ impl State {
                 .number,
         )
     }
-}
-
-/// Fails as busy, so that a transfer or an update continues after a later command.
-pub(super) fn wait_until(condition: bool) -> Result<(), Rejection> {
-    condition
-        .then_some(())
-        .ok_or_else(|| RejectionCode::Busy.with(""))
 }
 
 impl Transition<'_> {
@@ -237,7 +234,7 @@ impl Transition<'_> {
         if transfer.stage == TransferStage::Deploying {
             let source = self.state.find_application(from)?;
             // Visitors must not wait for a shell or a backup.
-            wait_until(!is_published || source.job.is_none() && source.is_at_rest())?;
+            wait_until(!is_published || source.busy_with().is_none() && source.is_at_rest())?;
             transfer.services = self.state.copied_services(source);
             transfer
                 .services

@@ -15,14 +15,13 @@ use common::id::ApplicationId;
 use common::job::{JobFailure, StepName};
 use common::protocol::Feature;
 
-use super::transfer::wait_until;
 use crate::data::backups::sets::{BackUpSet, RestoreSet};
 use crate::limits::VERSIONS_PER_APPLICATION_MAX;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::health::PageCheck;
 use crate::records::jobs::JobRecord;
-use crate::records::outcome::{Rejection, RejectionCode};
+use crate::records::outcome::{Rejection, RejectionCode, wait_until};
 use crate::records::updates::{Update, UpdateStage};
 use crate::state::State;
 use crate::transition::Transition;

@@ -91,7 +91,7 @@ impl<'a> Draft<'a> {
     pub(super) fn check_changed(&self) -> Result<(), DeploymentError> {
         // A running job may be about to replace the current release.
         let is_checked = self.request.options.source == CodeSource::ChangedUpload
-            && self.application.job.is_none();
+            && self.application.busy_with().is_none();
         match self.application.current_version() {
             Some(current)
                 if is_checked

@@ -101,7 +101,7 @@ impl State {
                 Condition::Slow,
                 &format!("`{}` cannot keep up with its load", slow.instance_type),
             )
-        } else if application.job.is_some() {
+        } else if application.busy_with().is_some() {
             view(Condition::Deploying, "")
         } else if public().next().is_some() && public().all(|one| self.is_asleep(one)) {
             view(Condition::Asleep, "")

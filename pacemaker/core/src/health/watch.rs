@@ -73,7 +73,7 @@ impl State {
             application.current_version()?,
             application.versions.get(&watch.baseline)?,
         );
-        (application.job.is_none()
+        (application.busy_with().is_none()
             && application.warm?.version == watch.baseline
             && !self.would_reopen(current, baseline))
         .then_some(watch)

@@ -69,7 +69,7 @@ impl State {
         };
         let (instance, application, version, spec) =
             found().ok_or_else(|| refuse("it is not an instance of a current release"))?;
-        if let Some(job) = application.job {
+        if let Some(job) = application.busy_with() {
             return Err(refuse(&format!(
                 "job {job} of its application is still running"
             )));

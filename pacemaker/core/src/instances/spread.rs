@@ -111,7 +111,7 @@ impl State {
 
     fn may_move(&self, group: &TypeGroup<'_>) -> bool {
         !group.spec.exclusive
-            && group.application.job.is_none()
+            && group.application.busy_with().is_none()
             && !group.placements.iter().any(|(one, _)| one.is_overloaded())
             && self.is_steady(group.application, group.version, group.spec)
     }

@@ -41,6 +41,14 @@ impl LogCommand for AbortJob {
         if job.state.is_final() {
             return Err(RejectionCode::Invalid.with(format!("job {id} has already ended")));
         }
+        let is_deploying = change
+            .state
+            .applications
+            .get(&job.application)
+            .is_some_and(|application| application.job == Some(id));
+        if change.state.procedures.contains_key(&id) && !is_deploying {
+            return change.abort_procedure(id);
+        }
         if let Some(data_job) = change.state.data_jobs.get(&id).cloned() {
             return change.abort_data_job(id, &data_job);
         }

@@ -111,6 +111,24 @@ impl State {
         if let Some(progress) = self.progress_of(record.job.id) {
             return vec![progress];
         }
+        if let Some(parts) = self
+            .awaited_parts(record.job.id)
+            .filter(|parts| !parts.is_empty())
+        {
+            let parts = parts.iter().filter_map(|id| self.jobs.get(id));
+            let lines = parts.map(|part| {
+                [
+                    vec![self.job_sentence(part)],
+                    self.waits_of_job(part, reports),
+                ]
+            });
+            return lines.flatten().flatten().collect();
+        } else if record.job.kind == JobKind::Restore {
+            return vec![
+                "other work on its data, and the requests to its other releases, must end first"
+                    .to_owned(),
+            ];
+        }
         let waits = || {
             let context = StepContext::of(self, record)?;
             Some(context.step()?.waits(&context, reports))

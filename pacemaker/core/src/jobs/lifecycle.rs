@@ -58,6 +58,9 @@ impl Transition<'_> {
                 finished: None,
                 failure: None,
                 by,
+                parts: Vec::new(),
+                parent: None,
+                point: None,
             },
             generation: index,
             goal_before: version.goal,
@@ -73,6 +76,18 @@ impl Transition<'_> {
             job: id,
             application: target.application,
             version: target.version,
+        }
+    }
+
+    /// Makes a job concern another release of its application.
+    pub(crate) fn retarget(&mut self, id: JobId, number: VersionNumber) {
+        let application = self
+            .target_of(id)
+            .and_then(|(application, _)| self.state.applications.get(&application));
+        let version =
+            application.and_then(|application| Some(application.versions.get(&number)?.id));
+        if let Some((version, record)) = version.zip(self.job(id)) {
+            (record.job.version, record.job.version_number) = (version, number);
         }
     }
 

@@ -64,6 +64,28 @@ impl State {
     }
 }
 
+impl Transition<'_> {
+    /// Adds a notice to the findings of a running job.
+    pub(crate) fn add_notice(&mut self, job: JobId, text: &str) {
+        self.add_findings(job, &[PlanItem::notice(text)]);
+    }
+
+    /// Adds findings to a job, as far as it has room for them.
+    pub(crate) fn add_findings(&mut self, job: JobId, items: &[PlanItem]) {
+        let index = self.index();
+        let Some(record) = self.job(job) else {
+            return;
+        };
+        record.generation = index;
+        let findings = &mut record.story.get_or_insert_default().findings;
+        findings.extend(items.iter().map(|item| PlanItem {
+            kind: item.kind,
+            ..PlanItem::notice(truncate(&item.text, MESSAGE_MAX_BYTES))
+        }));
+        findings.truncate(FINDINGS_MAX);
+    }
+}
+
 /// Sets the findings of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetFindings {

@@ -1,56 +1,38 @@
-//! Points to return to: a time in the archive or a recent backup for each service, and the release.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! Points to return to: the whole definition, and for each service a time in its archive or a backup.
+//!
+//! ```text
+//! a request ─► plan_point ─► MakePoint orders backups ─► the request is repeated ─► MakePoint ─► the request
+//! ```
 
 use common::api::protection::ReturnPoint;
-use common::api::services::OrderView;
-use common::id::{ApplicationId, ServiceName, VersionNumber};
-use common::manifest::service::{ExportedData, exported_data};
+use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
-use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{NAME_MAX_CHARACTERS, POINTS_MAX, PROTECTED_PERIOD, RECENT_BACKUP};
+use super::plan::{PointDepth, PointPlan, PointRequest};
+use crate::limits::{NAME_MAX_CHARACTERS, PROTECTED_PERIOD, WAITING_REQUESTS_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
+use crate::records::backups::POINT_AUTHOR;
 use crate::records::backups::orders::BackupOrder;
-use crate::records::backups::{Backup, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::records::protection::{OwnedDefinition, WaitingRequest};
 use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
 
-/// After a failed backup, requests ask for an approver for this long, instead of ordering the next one.
-const FAILURE_REMEMBERED: Span = Span::seconds(2 * 60);
-/// The operations that one point lists.
-const OPERATIONS_LISTED: usize = 10;
-const DAY: Span = Span::seconds(24 * 3_600);
-
-/// Records a point to return to, or else orders the backups that it lacks.
+/// Records a point to return to, whatever gaps it has. The proposer has decided that they are acceptable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MarkPoint {
-    /// The protected application.
-    pub application: ApplicationId,
-    /// The operation that follows, with its author. None only orders backups.
+pub struct MakePoint {
+    /// The point.
+    pub request: PointRequest,
+    /// The operation that follows, with its author. None only orders backups, and notes that the request waits.
     pub before: Option<String>,
 }
 
-/// Whether a point can be made now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PointReadiness {
-    /// It can, with these backups, or with the archive where there is none.
-    Ready(BTreeMap<ServiceName, Option<u64>>),
-    /// These services need a backup.
-    Lacks(Vec<ServiceName>),
-    /// The data of this service is being backed up, restored, moved or upgraded.
-    Busy(ServiceName),
-    /// It cannot, for this reason.
-    Impossible(String),
-}
-
-impl LogCommand for MarkPoint {
+impl LogCommand for MakePoint {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
+        Some(Feature::WholePoints)
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -58,68 +40,121 @@ impl LogCommand for MarkPoint {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, now) = (self.application, change.now());
-        match (change.state.point_readiness(id, now), &self.before) {
-            (PointReadiness::Ready(services), Some(before)) => {
-                if let Some(application) = change.application(id) {
-                    application.add_point(now, services, before);
-                }
+        let plan = change.state.plan_point(&self.request, change.now());
+        match &self.before {
+            Some(before) if plan.is_ready() && plan.is_possible() => {
+                self.add_point(change, plan, before)?;
             }
-            (PointReadiness::Lacks(services), None) => {
-                change.by = Some(POINT_AUTHOR.to_owned());
-                for service in services {
-                    change.submit_order(id, &service, BackupOrder::backup(0));
-                }
+            Some(_) => return Err(stale("the backups have changed in the meantime")),
+            None => {
+                self.note_waiting(change);
+                change.back_up_for_point(self.request.application, &plan.to_back_up);
             }
-            _ => return Err(stale("the backups have changed in the meantime")),
         }
         Ok(Outcome::Done)
     }
 }
 
-impl Application {
-    fn add_point(
-        &mut self,
-        at: Timestamp,
-        services: BTreeMap<ServiceName, Option<u64>>,
-        before: &str,
-    ) {
-        let Some(protection) = &mut self.protection else {
+impl MakePoint {
+    fn note_waiting(&self, change: &mut Transition<'_>) {
+        let (id, now) = (&self.request.id, change.now());
+        let application = change.application(self.request.application);
+        let Some(protection) = application.and_then(|application| application.protection.as_mut())
+        else {
             return;
         };
-        let points = &mut protection.points;
-        let number = points
-            .last()
-            .map_or(1, |last| last.number.saturating_add(1));
-        points.retain(|point| at.since(point.at) <= PROTECTED_PERIOD);
-        let (before, is_full) = (
-            truncate(before, 2 * NAME_MAX_CHARACTERS),
-            points.len() >= POINTS_MAX,
-        );
-        // Without an archive or a new release, another point would restore the same.
-        let is_same = |last: &ReturnPoint| {
-            last.release == self.current && services.values().all(Option::is_some)
+        let since = protection.waiting_since(id, now).unwrap_or(now);
+        let waiting = &mut protection.waiting;
+        waiting.retain(|other| other.id != *id && other.is_alive(now));
+        waiting.push(WaitingRequest {
+            id: id.clone(),
+            since,
+            seen: now,
+        });
+        waiting.drain(..waiting.len().saturating_sub(WAITING_REQUESTS_MAX));
+    }
+
+    fn add_point(
+        &self,
+        change: &mut Transition<'_>,
+        plan: PointPlan,
+        before: &str,
+    ) -> Result<(), Rejection> {
+        let (state, id, at) = (&*change.state, self.request.application, change.now());
+        let application = state.find_application(id)?;
+        let definition = state.definition_of(application);
+        let uncovered = state.services_without_backups(application);
+        let backups = plan
+            .services
+            .iter()
+            .filter_map(|(service, number)| state.backup(id, service, Some((*number)?)).ok());
+        let point = ReturnPoint {
+            at,
+            release: application.current,
+            data_at: backups.map(|backup| backup.data_time()).min(),
+            services: plan.services,
+            lacks: plan
+                .gaps
+                .into_iter()
+                .filter_map(|gap| gap.service)
+                .collect(),
+            has_definition: true,
+            is_setting: self.request.depth != PointDepth::Exact,
+            before: vec![truncate(before, 2 * NAME_MAX_CHARACTERS)],
+            ..ReturnPoint::default()
         };
-        match points.last_mut() {
-            Some(last)
-                if last.services == services
-                    && (is_full || is_same(last) && at.since(last.at) < RECENT_BACKUP) =>
-            {
-                last.before.push(before);
-                last.before.dedup();
-                last.before.truncate(OPERATIONS_LISTED);
-            }
-            Some(_) | None => points.push(ReturnPoint {
-                number,
-                at,
-                release: self.current,
-                services,
-                deleted: BTreeSet::new(),
-                before: vec![before],
-            }),
+        let protection = change
+            .application(id)
+            .and_then(|application| application.protection.as_mut());
+        let protection = protection.ok_or_else(|| stale("the protection has ended"))?;
+        let number = protection.next_number();
+        if protection.definition_at(number) != Some(&definition) {
+            protection
+                .definitions
+                .insert(number, OwnedDefinition::new(definition));
+        }
+        if let Some(accepted) = protection.accepted.as_mut().filter(|_| !point.is_setting) {
+            *accepted = uncovered;
+        }
+        protection
+            .waiting
+            .retain(|other| other.id != self.request.id);
+        protection.last = number;
+        protection.points.push(ReturnPoint { number, ..point });
+        Ok(())
+    }
+}
+
+impl Transition<'_> {
+    pub(super) fn back_up_for_point(&mut self, id: ApplicationId, services: &[ServiceName]) {
+        self.by = Some(POINT_AUTHOR.to_owned());
+        for service in services {
+            self.submit_order(id, service, BackupOrder::backup(0));
         }
     }
 
+    /// Drops the points that are older than a week, with the definitions and packages that only they have.
+    pub(crate) fn expire_points(&mut self, id: ApplicationId) {
+        let (now, has_feature) = (self.now(), self.state.supports(Feature::WholePoints));
+        let application = self.state.applications.get_mut(&id).filter(|_| has_feature);
+        let Some(protection) = application.and_then(|application| application.protection.as_mut())
+        else {
+            return;
+        };
+        protection.last = protection.next_number().saturating_sub(1);
+        protection
+            .points
+            .retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
+        let Some(oldest) = protection.points.first().map(|point| point.number) else {
+            return protection.definitions.clear();
+        };
+        if let Some((&needed, _)) = protection.definitions.range(..=oldest).next_back() {
+            protection.definitions.retain(|number, _| *number >= needed);
+        }
+    }
+}
+
+impl Application {
     /// Removes a service from the points whose backup or archive is being deleted. A later service with its name has
     /// another archive, and uses the same numbers for other backups.
     pub(crate) fn remove_from_points(
@@ -142,135 +177,5 @@ impl Application {
                 point.deleted.insert(service.clone());
             }
         }
-    }
-
-    /// True for the release of a day's first point. Keeping those of all points would leave no room for new ones.
-    pub(crate) fn is_kept_for_point(&self, release: VersionNumber) -> bool {
-        let day = |point: &ReturnPoint| point.at.0.checked_div(DAY.0);
-        let all = self.protection.iter();
-        let mut days = all.flat_map(|protection| {
-            protection
-                .points
-                .chunk_by(|earlier, later| day(earlier) == day(later))
-        });
-        days.any(|points| {
-            points
-                .first()
-                .is_some_and(|first| first.release == Some(release))
-        })
-    }
-}
-
-impl Backups {
-    /// The last backup, if it is recent enough for a point and the live data has not been replaced since.
-    fn recent(&self, now: Timestamp) -> Option<&Backup> {
-        let last = self.real_backups().next_back()?;
-        let is_outdated = self.replaced_at.is_some_and(|at| last.at < at);
-        (!is_outdated && now.since(last.at) <= RECENT_BACKUP).then_some(last)
-    }
-}
-
-impl State {
-    /// Whether a point of an application can be made now.
-    #[must_use]
-    pub fn point_readiness(&self, id: ApplicationId, now: Timestamp) -> PointReadiness {
-        let (mut ready, mut lacking, mut busy) = (BTreeMap::new(), Vec::new(), None);
-        let Some(application) = self.applications.get(&id) else {
-            return PointReadiness::Ready(ready);
-        };
-        for service in application.services.iter().map(|service| &service.name) {
-            if !self.is_part_of_points(application, service) {
-                continue;
-            }
-            let backups = application.backups.get(service);
-            let has_backup = backups.is_some_and(|backups| backups.real_backups().next().is_some());
-            let server = self.server_of(id, service);
-            let is_upgrading = server.is_some_and(|server| server.upgrade.is_some());
-            if !is_upgrading && self.is_archiving(id, service, now) {
-                ready.insert(service.clone(), None);
-            } else if let Some(backup) = backups.and_then(|backups| backups.recent(now)) {
-                ready.insert(service.clone(), Some(backup.number));
-            } else if has_backup
-                && (self.is_out_of_reach(application, service) || self.is_dropped(id, service))
-            {
-                // Its data no longer changes.
-            } else if let Some(reason) = self.backup_obstacle(application, service, now) {
-                return PointReadiness::Impossible(format!(
-                    "could not back up `{service}`: {reason}"
-                ));
-            } else if backups.is_some_and(|backups| backups.wanted.is_some())
-                || self.is_moving(application, service)
-                || is_upgrading
-            {
-                busy = Some(service.clone());
-            } else {
-                lacking.push(service.clone());
-            }
-        }
-        match busy {
-            _ if !lacking.is_empty() => PointReadiness::Lacks(lacking),
-            Some(service) => PointReadiness::Busy(service),
-            None => PointReadiness::Ready(ready),
-        }
-    }
-
-    /// The time of an application's newest point, which the archives of its services must reach.
-    #[must_use]
-    pub fn newest_point(&self, id: ApplicationId) -> Option<Timestamp> {
-        let protection = self.applications.get(&id)?.protection.as_ref()?;
-        protection.points.last().map(|point| point.at)
-    }
-
-    /// False for a service that has no backups, for a cache, and for one that no release has used yet.
-    fn is_part_of_points(&self, application: &Application, service: &ServiceName) -> bool {
-        let kind = self.kind_by_name(application, service);
-        let is_cache = kind.is_some_and(|kind| exported_data(kind.as_str()) == ExportedData::All)
-            && self.schedule_of(application, service).is_none();
-        let mut tried = application
-            .versions
-            .values()
-            .filter(|version| !version.is_untried);
-        let was_used = application.backups.contains_key(service)
-            || tried.any(|version| {
-                version
-                    .spec
-                    .services
-                    .iter()
-                    .any(|used| used.name == *service)
-            });
-        was_used && !is_cache && self.check_backed_up(application, service).is_ok()
-    }
-
-    /// True for a service that was detached so long ago that no release has its credentials.
-    fn is_out_of_reach(&self, application: &Application, service: &ServiceName) -> bool {
-        self.check_not_lost(application, service).is_ok()
-            && !self.can_back_up(application.id, service)
-    }
-
-    fn is_archiving(&self, id: ApplicationId, service: &ServiceName, now: Timestamp) -> bool {
-        self.archive_view(id, service, now)
-            .is_ok_and(|archive| archive.reaches_now())
-    }
-
-    fn backup_obstacle(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-        now: Timestamp,
-    ) -> Option<String> {
-        if let Err(lost) = self.check_not_lost(application, service) {
-            return Some(lost.message);
-        }
-        if !self.can_back_up(application.id, service) {
-            return Some("no current release uses it".to_owned());
-        }
-        let ended = application
-            .backups
-            .get(service)
-            .and_then(|backups| backups.ended.as_ref());
-        let failed = ended.filter(|ended| now.since(ended.at) < FAILURE_REMEMBERED);
-        let failed = failed.filter(|ended| ended.task == Some(OrderView::BackUp));
-        self.silent_machine(application, service)
-            .or_else(|| failed?.failure.clone())
     }
 }

@@ -6,6 +6,7 @@ use common::api::VersionState;
 use common::api::applications::Seeds;
 use common::api::conditions::ConditionView;
 use common::api::definitions::Stopped;
+use common::api::protection::ReturnPoint;
 use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, ServiceCredentials};
@@ -67,6 +68,9 @@ pub struct Application {
     pub handover: bool,
     /// The running job. There is at most one.
     pub job: Option<JobId>,
+    /// The running job that consists of others, if nothing else may change the application meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub procedure: Option<JobId>,
     /// The running one-off commands, which are jobs next to that one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub runs: BTreeSet<JobId>,
@@ -359,6 +363,24 @@ impl Application {
             .filter_map(|backups| backups.wanted.as_ref())
     }
 
+    /// The job that other changes must wait for.
+    #[must_use]
+    pub fn busy_with(&self) -> Option<JobId> {
+        self.procedure.or(self.job)
+    }
+
+    /// One of its points to return to.
+    pub(crate) fn point(&self, number: u64) -> Option<&ReturnPoint> {
+        let mut points = self.protection.as_ref()?.points.iter();
+        points.find(|point| point.number == number)
+    }
+
+    /// The definition that one of its points owns.
+    pub(crate) fn definition_of_point(&self, point: &ReturnPoint) -> Option<&Definition> {
+        let protection = self.protection.as_ref().filter(|_| point.has_definition)?;
+        protection.definition_at(point.number)
+    }
+
     /// True if no one-off command, cron or work on its data is in progress.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.runs.is_empty()
@@ -385,6 +407,7 @@ impl Application {
             exclusive_owner: None,
             handover: false,
             job: None,
+            procedure: None,
             runs: BTreeSet::new(),
             switch: None,
             warm: None,

@@ -60,6 +60,17 @@ pub struct Definition {
     pub stopped: Option<Stopped>,
 }
 
+impl Definition {
+    /// The packages and toolchains of its code.
+    pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
+        let all = self.code.iter();
+        let toolchains = all.clone().flat_map(|code| code.spec.toolchains());
+        all.flat_map(|code| code.package.iter().chain([&code.source]))
+            .chain(toolchains.map(|toolchain| &toolchain.package))
+            .filter(|package| !package.is_empty())
+    }
+}
+
 /// Settings by `NAME` or `TYPE/NAME`.
 pub type Variables = BTreeMap<String, Value>;
 

@@ -152,3 +152,10 @@ impl RejectionCode {
 pub(crate) fn stale(message: impl Into<String>) -> Rejection {
     RejectionCode::Stale.with(message)
 }
+
+/// Fails as busy, so that a transfer, an update or a procedure continues after a later command.
+pub(crate) fn wait_until(condition: bool) -> Result<(), Rejection> {
+    condition
+        .then_some(())
+        .ok_or_else(|| RejectionCode::Busy.with(""))
+}

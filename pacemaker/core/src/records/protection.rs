@@ -1,22 +1,93 @@
 //! The protection of applications, and the requests that wait for an approver.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::protection::{ApprovalView, ReturnPoint};
 use common::digest::Digest;
+use common::id::ServiceName;
+use common::rules::is_default;
 use common::time::Timestamp;
 use common::user::UserName;
 use serde::{Deserialize, Serialize};
 
+use crate::limits::WAITING_REQUEST_TTL;
+use crate::records::definitions::Definition;
 use crate::records::users::Scope;
 
 /// The protection of an application.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Protection {
     /// When it began.
     pub since: Timestamp,
-    /// Oldest first. Those that are older than a week are dropped when the next one is made.
+    /// Oldest first. Those that are older than a week are dropped at the application's next change.
     pub points: Vec<ReturnPoint>,
+    /// The number of the last point, which may have been dropped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) last: u64,
+    /// The definitions of the points, each under the number of the first point that has it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) definitions: BTreeMap<u64, OwnedDefinition>,
+    /// The services without backups that a person has accepted. None if it began before protocol version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) accepted: Option<BTreeSet<ServiceName>>,
+    /// The requests that wait for the backups of their points.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) waiting: Vec<WaitingRequest>,
+}
+
+impl Protection {
+    pub(crate) fn next_number(&self) -> u64 {
+        let newest = self.points.last().map_or(0, |point| point.number);
+        newest.max(self.last).saturating_add(1)
+    }
+
+    pub(crate) fn definition_at(&self, point: u64) -> Option<&Definition> {
+        let (_, owned) = self.definitions.range(..=point).next_back()?;
+        Some(&owned.definition)
+    }
+
+    /// When a request that is being repeated was first sent.
+    pub(crate) fn waiting_since(&self, id: &Digest, now: Timestamp) -> Option<Timestamp> {
+        let mut all = self.waiting.iter();
+        Some(
+            all.find(|request| request.id == *id && request.is_alive(now))?
+                .since,
+        )
+    }
+}
+
+/// The definition of one or more points.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OwnedDefinition {
+    pub(crate) definition: Definition,
+    /// Its size as JSON.
+    pub(crate) bytes: u64,
+}
+
+impl OwnedDefinition {
+    pub(crate) fn new(definition: Definition) -> Self {
+        let length = serde_json::to_vec(&definition).map_or(0, |json| json.len());
+        Self {
+            definition,
+            bytes: u64::try_from(length).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+/// A request that is repeated until the backups of its point are made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WaitingRequest {
+    pub(crate) id: Digest,
+    /// Its point may use the backups that began at this time or later.
+    pub(crate) since: Timestamp,
+    /// When it was last repeated.
+    pub(crate) seen: Timestamp,
+}
+
+impl WaitingRequest {
+    pub(crate) fn is_alive(&self, now: Timestamp) -> bool {
+        now.since(self.seen) <= WAITING_REQUEST_TTL
+    }
 }
 
 /// The approvers of the cluster, and their work.

@@ -140,7 +140,7 @@ impl State {
                     || self.data_jobs.contains_key(&job.id)
                     || (job.kind == JobKind::Run && owner.runs.contains(&job.id))
             });
-            if !job.state.is_final() && !is_owned {
+            if !job.state.is_final() && !is_owned && !self.procedures.contains_key(&job.id) {
                 violations.push(format!(
                     "job {} is running, but its application is idle",
                     job.id
@@ -181,7 +181,7 @@ impl State {
                     ));
                 }
             }
-            if let Some(job) = application.job
+            if let Some(job) = application.busy_with()
                 && self
                     .jobs
                     .get(&job)

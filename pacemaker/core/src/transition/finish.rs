@@ -14,6 +14,7 @@ impl Transition<'_> {
     pub(crate) fn finish(mut self) {
         let applications: Vec<ApplicationId> = self.applications.iter().copied().collect();
         for application in applications {
+            self.expire_points(application);
             self.settle(application);
             self.end_resuming(application);
             // A copy of data ends when the application has resumed.
@@ -23,6 +24,7 @@ impl Transition<'_> {
         }
         self.settle_data_jobs();
         self.advance_transfers();
+        self.advance_procedures();
         self.mark_used_packages();
         self.finish_applications();
         self.finish_nodes();

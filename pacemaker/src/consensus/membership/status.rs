@@ -155,6 +155,17 @@ impl Members {
         problems
     }
 
+    /// The disk with the least free space among those with the packages of a pacemaker that answers at once.
+    pub(crate) async fn fullest_disk(&self) -> Option<DiskFill> {
+        let statuses = self
+            .query_all(&self.proposer.group(), STATUS_TIMEOUT / 4)
+            .await;
+        let disks = statuses.values().map(|status| status.packages_disk);
+        disks
+            .filter(|disk| *disk != DiskFill::default())
+            .min_by_key(|disk| disk.free)
+    }
+
     /// The most bytes by which the disk with a pacemaker's packages is too full.
     pub(crate) async fn disk_excess(&self) -> u64 {
         let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT).await;

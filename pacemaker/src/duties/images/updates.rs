@@ -172,7 +172,7 @@ impl ImageUpdates {
             state
                 .applications()
                 .get(&id)
-                .is_none_or(|one| one.job.is_none())
+                .is_none_or(|one| one.busy_with().is_none())
                 .then_some(())
         };
         // If the job is still running, the deployment is refused, and the log says so.

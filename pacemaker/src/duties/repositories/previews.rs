@@ -274,7 +274,7 @@ impl Repositories {
             }
             self.change_settings(stub, &application.name, changes)
                 .await?;
-        } else if application.job.is_none() {
+        } else if application.busy_with().is_none() {
             let command = Command::DeleteApplication(DeleteApplication {
                 application: application.id,
             });

@@ -1,8 +1,7 @@
 //! The guard between the gate and a handler: it makes points to return to, and holds requests back for an approver.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{self, Request};
 use axum::middleware::Next;
@@ -14,28 +13,25 @@ use common::digest::Digest;
 use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::time::Timestamp;
-use http::header::{LOCATION, RETRY_AFTER};
-use http::{HeaderName, HeaderValue};
+use http::HeaderValue;
+use http::header::LOCATION;
 use pacemaker_core::State;
-use pacemaker_core::command::{AskApproval, Command, MarkPoint, UseApproval};
-use pacemaker_core::protection::PointReadiness;
+use pacemaker_core::command::{AskApproval, Command, UseApproval};
+use pacemaker_core::protection::{NeededPoint, PointDepth, PointRequest};
 use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
-use tokio::time::{Instant, timeout_at};
 
 use super::authored;
+use super::points::{PointMaker, PointOutcome};
 use super::policy::{Policy, Subject};
 use super::request::GuardedRequest;
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
+use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::{BodyShape, EndpointDeclaration};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::{Api, buckets, comparison};
 
-/// How long a request that can be repeated waits for backups. After a few seconds, clients try another pacemaker.
-const BACKUP_WAIT: Duration = Duration::from_secs(2);
-/// The longest wait of a stream for backups, because a stream cannot be repeated.
-const STREAM_BACKUP_WAIT: Duration = Duration::from_secs(6 * 3_600);
 /// The most effects that are stored with a request. The warnings come first.
 const EFFECTS_MAX: usize = 100;
 
@@ -50,20 +46,21 @@ pub(crate) struct Guard {
 /// What a request needs before it is carried out.
 #[derive(Debug, Default)]
 struct Needs {
-    /// The protected applications whose data it may write to.
-    points: BTreeSet<ApplicationId>,
+    /// The protected applications whose definition or data it may change.
+    points: BTreeMap<ApplicationId, NeededPoint>,
     /// Its scope, and the reason why it needs an approval.
     approval: Option<(Scope, String)>,
     comparison: Option<Vec<Difference>>,
 }
 
-/// The result of an attempt to make a point to return to.
-#[derive(Debug)]
-enum PointOutcome {
-    /// The point exists. The text tells the user how to restore it.
-    Made(String),
-    /// No point can be made, for this reason.
-    Impossible(String),
+impl Needs {
+    /// Adds a reason to wait for an approver, who must see all of them.
+    fn wait_because(&mut self, id: ApplicationId, reason: String) {
+        self.approval = Some(match self.approval.take() {
+            Some((scope, earlier)) => (scope, format!("{earlier}, and {reason}")),
+            None => (Scope::Application(id), reason),
+        });
+    }
 }
 
 /// Passes a request on once it has what it needs.
@@ -114,7 +111,21 @@ impl Guard {
             Policy::Free => {}
             Policy::Writes => {
                 let reach = |id| api.read(|state| state.protected_within_reach(id));
-                needs.points = request.application().map(reach).unwrap_or_default();
+                let ids = request.application().map(reach).unwrap_or_default();
+                let point = NeededPoint {
+                    depth: PointDepth::Exact,
+                    summary: None,
+                };
+                needs.points = ids.into_iter().map(|id| (id, point.clone())).collect();
+            }
+            Policy::Defines => {
+                let id =
+                    api.read(|state| state.protected_owner(request.defined_application(state)?));
+                let point = NeededPoint {
+                    depth: PointDepth::Definition,
+                    summary: None,
+                };
+                needs.points.extend(id.map(|id| (id, point)));
             }
             // `pm cluster bucket` repeats this request when its next one has been approved.
             Policy::Waits(Subject::Bucket)
@@ -125,18 +136,10 @@ impl Guard {
                 let now = api.replica.now();
                 needs.approval = api.read(|state| request.concerns(subject, state, now));
             }
-            Policy::Compared | Policy::Releases => {
-                let (before, after, comparison) =
+            Policy::Compared => {
+                let (points, after, comparison) =
                     comparison::try_out(api, request.copy(), next).await?;
-                if self.policy == Policy::Releases {
-                    let changed = after
-                        .applications()
-                        .values()
-                        .filter(|application| application.changed > before);
-                    needs.points = changed
-                        .flat_map(|application| after.protected_within_reach(application.id))
-                        .collect();
-                }
+                needs.points = points;
                 let mut warnings = comparison.iter().filter(|effect| effect.needs_consent());
                 needs.approval = warnings.find_map(|effect| {
                     let Scope::Application(id) =
@@ -163,14 +166,14 @@ impl Guard {
         caller: &Caller,
         mut needs: Needs,
     ) -> ApiResult<Vec<String>> {
-        let key = self
+        let own_key = self
             .endpoint
             .takes_key
             .then(|| request.parts.headers.get(IDEMPOTENCY_KEY));
-        let key = key
+        let own_key = own_key
             .flatten()
-            .map(|key| Digest::of(key.as_bytes()).to_string())
-            .or_else(random_key);
+            .map(|key| Digest::of(key.as_bytes()).to_string());
+        let key = own_key.clone().or_else(random_key);
         let repetition = UseApproval {
             fingerprint: request.fingerprint(caller.token(), needs.comparison.as_deref()),
             key: key.ok_or_else(|| {
@@ -179,23 +182,24 @@ impl Guard {
         };
         let now = self.api.replica.now();
         let is_approved = self.api.read(|state| state.is_approved(&repetition, now));
+        // With another key, the same request is a new one, which must not use the backups of an earlier one.
+        let id = Digest::of(format!("{} {own_key:?}", repetition.fingerprint).as_bytes());
+        let makers = self.point_makers(request, caller, &mut needs, &id).await;
+        for maker in makers.iter().filter(|_| !is_approved) {
+            if let Some(reason) = maker.reason_to_wait() {
+                needs.wait_because(maker.request.application, reason);
+            }
+        }
         let mut points = Vec::new();
-        for id in std::mem::take(&mut needs.points) {
+        for maker in &makers {
             if needs.approval.is_some() && !is_approved {
                 break;
             }
-            match self.make_point(id, self.describe(request, caller)).await? {
-                PointOutcome::Made(point) => points.push(point),
-                PointOutcome::Impossible(reason) => {
-                    let reason = format!(
-                        "there is no point to return to ({})",
-                        reason.trim_end_matches('.')
-                    );
-                    needs
-                        .approval
-                        .get_or_insert((Scope::Application(id), reason));
-                }
-            }
+            let (PointOutcome { messages, gap }, application) =
+                (maker.make(is_approved).await?, maker.request.application);
+            points.extend(messages);
+            gap.into_iter()
+                .for_each(|reason| needs.wait_because(application, reason));
         }
         match needs.approval.take() {
             None => {}
@@ -224,56 +228,39 @@ impl Guard {
         Ok(points)
     }
 
-    /// Records a point, after the backups that it lacks.
-    async fn make_point(
+    /// Prepares the points of a request, whose repetitions have the digest `id`.
+    async fn point_makers(
         &self,
-        application: ApplicationId,
-        before: String,
-    ) -> ApiResult<PointOutcome> {
-        let (api, mut changes) = (&self.api, self.api.replica.changes());
-        let is_stream = matches!(self.endpoint.body, BodyShape::Octets);
-        let deadline = Instant::now()
-            + if is_stream {
-                STREAM_BACKUP_WAIT
-            } else {
-                BACKUP_WAIT
-            };
-        loop {
-            changes.mark_unchanged();
-            let now = api.replica.now();
-            let (before, service) = match api.read(|state| state.point_readiness(application, now))
-            {
-                PointReadiness::Impossible(reason) => return Ok(PointOutcome::Impossible(reason)),
-                PointReadiness::Ready(_) => (Some(before.clone()), None),
-                PointReadiness::Lacks(_) => (None, None),
-                PointReadiness::Busy(service) => (None, Some(service)),
-            };
-            if let Some(service) = service {
-                if timeout_at(deadline, changes.changed()).await.is_err() {
-                    return Err(pending(&format!(
-                        "waiting for a backup of `{service}`, as a point to return to"
-                    )));
-                }
-                continue;
-            }
-            let is_ready = before.is_some();
-            match api
-                .propose(Command::MarkPoint(MarkPoint {
-                    application,
-                    before,
-                }))
-                .await
-            {
-                Ok(_) if is_ready => {
-                    let text = api.read(|state| describe_point(state, application));
-                    return Ok(PointOutcome::Made(text));
-                }
-                Err(failure) if !failure.is_stale() || deadline < Instant::now() => {
-                    return Err(failure);
-                }
-                Ok(_) | Err(_) => api.catch_up().await,
-            }
+        request: &GuardedRequest,
+        caller: &Caller,
+        needs: &mut Needs,
+        id: &Digest,
+    ) -> Vec<PointMaker<'_>> {
+        if needs.points.is_empty() {
+            return Vec::new();
         }
+        let disk = self.api.members.fullest_disk().await;
+        let author = caller
+            .author()
+            .map(|author| author.name)
+            .unwrap_or_default();
+        let points = std::mem::take(&mut needs.points).into_iter();
+        let makers = points.map(|(application, NeededPoint { depth, summary })| PointMaker {
+            api: &self.api,
+            request: PointRequest {
+                application,
+                depth,
+                id: id.clone(),
+                disk,
+            },
+            before: format!(
+                "{author}: {}",
+                summary.unwrap_or_else(|| request.summary(self.endpoint.action))
+            ),
+            is_stream: matches!(self.endpoint.body, BodyShape::Octets),
+            is_from_older_pm: is_from_older_pm(&request.parts.headers, Feature::WholePoints),
+        });
+        makers.collect()
     }
 
     /// The action of a request, with the application that its path names.
@@ -288,18 +275,6 @@ impl Guard {
             }
             Some(_) | None => self.endpoint.action.to_owned(),
         }
-    }
-
-    fn describe(&self, request: &GuardedRequest, caller: &Caller) -> String {
-        let author = caller
-            .author()
-            .map(|author| author.name)
-            .unwrap_or_default();
-        let details = request.details().into_iter().next();
-        let details = details
-            .map(|first| format!(" ({first})"))
-            .unwrap_or_default();
-        format!("{author}: {}{details}", self.endpoint.action)
     }
 
     fn view(
@@ -356,31 +331,4 @@ impl Guard {
         Ok(Failure::conflict(code, "This needs an approval.", detail)
             .with_text_header(LOCATION, &url))
     }
-}
-
-fn pending(text: &str) -> Failure {
-    let detail = format!("The cluster is {text}. Repeat the request in a moment.");
-    Failure::conflict(
-        ProblemCode::ReturnPointPending.as_str(),
-        "The request was not carried out yet.",
-        detail,
-    )
-    .with_header(RETRY_AFTER, 0)
-    .with_text_header(HeaderName::from_static(RETURN_POINT), text)
-}
-
-fn describe_point(state: &State, id: ApplicationId) -> String {
-    let protection = state
-        .applications()
-        .get(&id)
-        .and_then(|application| application.protection.as_ref());
-    let point = protection.and_then(|protection| protection.points.last());
-    let text = point.map(|point| {
-        format!(
-            "to undo this: `pm protect {} --restore {}` ({point})",
-            state.typed(id),
-            point.number
-        )
-    });
-    text.unwrap_or_default()
 }

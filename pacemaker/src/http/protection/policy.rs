@@ -12,10 +12,10 @@ pub(crate) enum Policy {
     Free,
     /// It may write to data, so it needs a point to return to.
     Writes,
-    /// It needs an approval if its comparison has a warning.
+    /// It changes the definition, so it needs a point without data.
+    Defines,
+    /// A trial on a copy of the state shows which point it needs. With a warning, it needs an approval too.
     Compared,
-    /// Both of these.
-    Releases,
     /// It needs an approval if it is about this.
     Waits(Subject),
 }
@@ -29,6 +29,10 @@ pub(crate) enum Subject {
     Schedule,
     /// A workspace with one.
     Workspace,
+    /// A variable or a secret that one gets from its workspace.
+    WorkspaceValue,
+    /// A channel that announces the approvals of one.
+    Channel,
     /// A node with its data.
     Node,
     /// The account of an approver.
@@ -64,13 +68,13 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         jobs [ABORT SET_FINDINGS]
         moves [START]
         nodes [DRAIN UNDRAIN]
-        notifications [ADD REMOVE TEST SET_MAIL_SERVER HEARTBEAT SET_HEARTBEAT]
+        notifications [TEST HEARTBEAT SET_HEARTBEAT]
         offers [CHECK]
         packages [LOOK_UP UPLOAD ASSEMBLE]
         protection [BEGIN REJECT]
         recovery [RECOVER]
         registries [ADD REMOVE]
-        repositories [CONNECT FETCH DISCONNECT]
+        repositories [FETCH]
         routes [TABLE]
         rules [CREATE_TICKET]
         runs [SESSION]
@@ -81,7 +85,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         standby [SET]
         tokens [CREATE REVOKE]
         users [LIST GROUPS]
-        workspaces [CREATE LIMIT CHANGE]
+        workspaces [CREATE LIMIT]
     }),
     (Policy::Writes, endpoints! {
         backups [RESTORE_SET]
@@ -91,21 +95,20 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         services [RESTORE IMPORT]
         upgrades [UPGRADE]
     }),
-    (Policy::Compared, endpoints! {
-        applications [SCALE]
-        crons [REMOVE]
-        definitions [STOP SET_PREVIEWS]
-        domains [ADD REMOVE]
-        log_drains [ADD REMOVE]
-        rules [CHANGE]
+    (Policy::Defines, endpoints! {
+        notifications [ADD]
+        repositories [CONNECT DISCONNECT]
     }),
-    (Policy::Releases, endpoints! {
-        applications [DEPLOY ROLLBACK RESTART COPY REBUILD ACT_ON_VERSION]
-        crons [ADD]
-        definitions [SET ROLL_BACK_CODE START PUBLISH UNDELETE]
+    (Policy::Compared, endpoints! {
+        applications [DEPLOY ROLLBACK RESTART COPY REBUILD ACT_ON_VERSION SCALE]
+        crons [ADD REMOVE]
+        definitions [SET ROLL_BACK_CODE START STOP PUBLISH UNDELETE SET_PREVIEWS]
         documents [APPLY]
+        domains [ADD REMOVE]
         keep [CHANGE]
-        rules [SET_WEIGHT]
+        log_drains [ADD REMOVE]
+        protection [RETURN]
+        rules [CHANGE SET_WEIGHT]
         services [ROTATE ADD ATTACH DETACH]
         settings [CHANGE]
     }),
@@ -118,6 +121,8 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
     }),
     (Policy::Waits(Subject::Schedule), endpoints! { services [PLAN] }),
     (Policy::Waits(Subject::Workspace), endpoints! { workspaces [DELETE] }),
+    (Policy::Waits(Subject::WorkspaceValue), endpoints! { workspaces [CHANGE] }),
+    (Policy::Waits(Subject::Channel), endpoints! { notifications [REMOVE] }),
     (Policy::Waits(Subject::Node), endpoints! { nodes [DELETE] }),
     (Policy::Waits(Subject::Approver), endpoints! { users [INVITE REMOVE SET_ROLE] }),
     (Policy::Waits(Subject::Bucket), endpoints! { buckets [SET_BUCKET] }),
@@ -128,6 +133,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         isolation [CHANGE]
         network [CHANGE SET_ADDRESSES]
         nodes [READMIT]
+        notifications [SET_MAIL_SERVER]
         offers [PUT REMOVE]
         runtimes [INSTALL]
         users [SET_PROVIDER]
@@ -161,9 +167,8 @@ impl Policy {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Free => "none",
-            Self::Writes => "point",
-            Self::Compared => "approval_of_warnings",
-            Self::Releases => "point_and_approval_of_warnings",
+            Self::Writes | Self::Defines => "point",
+            Self::Compared => "point_and_approval_of_warnings",
             Self::Waits(_) => "approval",
         }
     }
@@ -181,7 +186,7 @@ mod tests {
             let policy = Policy::declared(&route.declared);
 
             assert!(policy.is_some(), "list {method} {path} in `POLICIES`");
-            let is_compared = matches!(policy, Some(Policy::Compared | Policy::Releases));
+            let is_compared = policy == Some(Policy::Compared);
             assert_eq!(is_compared, route.declared.is_compared, "{method} {path}");
         }
     }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Request};
 use common::api::comparison::{Difference, comparison_id};
+use common::api::notifications::{ChannelScope, NewChannel};
 use common::api::protection::Approvers;
+use common::api::repositories::ConnectRepository;
 use common::api::runs::RUN;
 use common::api::services::PlanRequest;
 use common::api::users::{self, InviteUser, SetRole};
@@ -30,7 +32,7 @@ use crate::http::runs::first_frame;
 /// The members of a body that differ each time the same command is run, and do not change what it does.
 const VOLATILE: [&str; 3] = ["hash", "confirms", "terminal"];
 /// The members whose values approvers see, besides all switches. Others may be secret.
-const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup empty \
+const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup point empty \
     plugin runtime version addresses address hostname port allow remove open close exempt application";
 /// The longest value that is shown, and the most.
 const DETAIL_MAX_CHARACTERS: usize = 200;
@@ -110,6 +112,33 @@ impl GuardedRequest {
         self.parameter("application")
     }
 
+    /// The application whose definition it changes, which its path or its body names.
+    pub(super) fn defined_application(&self, state: &State) -> Option<ApplicationId> {
+        if let Some(NewChannel {
+            scope: ChannelScope::Application(id),
+            ..
+        }) = self.body()
+        {
+            return Some(id);
+        }
+        self.application().or_else(|| {
+            let body: ConnectRepository = self.body()?;
+            Some(state.deployed_to(&body.workspace, &body.application)?.id)
+        })
+    }
+
+    /// What it does, in a user's words. `action` is that of its endpoint.
+    pub(super) fn summary(&self, action: &str) -> String {
+        let program = self
+            .body::<Value>()
+            .and_then(|body| Some(body.pointer("/command/0")?.as_str()?.to_owned()));
+        match (program, self.parameters.get("service")) {
+            (Some(program), _) => format!("ran `{program}`"),
+            (None, Some(service)) => format!("asked to {action} (`{service}`)"),
+            (None, None) => format!("asked to {action}"),
+        }
+    }
+
     /// If the request is about this subject, returns its scope and the reason why it waits.
     pub(super) fn concerns(
         &self,
@@ -146,6 +175,23 @@ impl GuardedRequest {
                     .protected()
                     .find(|application| Scope::Workspace(application.workspace) == scope)?;
                 Some(is_protected(inside.id))
+            }
+            Subject::WorkspaceValue => {
+                let id =
+                    state.loses_workspace_value(&self.parameter("workspace")?, &self.body()?)?;
+                let reason = format!(
+                    "`{}` is protected, and no undo could bring back a value of its workspace",
+                    state.typed(id)
+                );
+                Some((Scope::Application(id), reason))
+            }
+            Subject::Channel => {
+                let id = state.announced_on(self.parameter("channel")?)?;
+                let reason = format!(
+                    "the approvals of `{}` are announced on this channel",
+                    state.typed(id)
+                );
+                Some((Scope::Application(id), reason))
             }
             Subject::Node => state
                 .has_protected_data(self.parameter("node")?)

@@ -288,6 +288,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", protection::VIEW.path, User(Viewer)),
     ("put", protection::BEGIN.path, User(Operator)),
     ("delete", protection::END.path, User(Operator)),
+    ("post", protection::RETURN.path, User(Developer)),
     ("put", protection::SET_APPROVERS.path, PACEMAKER),
     ("get", protection::REQUESTS.path, Known),
     ("post", protection::APPROVE.path, Everyone),

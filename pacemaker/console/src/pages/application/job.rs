@@ -82,7 +82,12 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
             }
         })
         .live("result", result)
-        .live("steps", phases(job))
+        .live("steps", html! {
+            (phases(job))
+            @if !job.parts.is_empty() {
+                p .hint { "Its parts have logs of their own:" @for part in &job.parts { " " a href={ "/jobs/" (part) } { "job " (part) } } }
+            }
+        })
         .fixed(html! { section .output { h2 { "Log of this job" } (viewer(&lines, Some(&url), "")) } })
         .live("story", html! {
             @if !story.comparison.is_empty() { details .card { summary { "Changes" } (effects(&story.comparison)) } }

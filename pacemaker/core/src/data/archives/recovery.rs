@@ -220,6 +220,20 @@ impl State {
         })
     }
 
+    /// The backup that the last recovery of a service has made, if that was to this time.
+    pub(crate) fn recovered(
+        &self,
+        id: ApplicationId,
+        service: &ServiceName,
+        to: Timestamp,
+    ) -> Option<u64> {
+        let recovery = self.backups_of(id, service)?.archive.recovery.as_ref()?;
+        let number = recovery.backup.filter(|_| recovery.to == to)?;
+        self.backup(id, service, Some(number))
+            .ok()
+            .map(|backup| backup.number)
+    }
+
     /// The recoveries that are in progress.
     #[must_use]
     pub fn pending_recoveries(&self) -> Vec<OrderRecovery> {

@@ -131,7 +131,7 @@ impl State {
             let is_old = application.age_of(service, now) >= FIRST_BACKUP_AFTER;
             is_old
                 && backups.is_none_or(|one| one.plan.is_none() && one.is_due_since(slot, now))
-                && application.job.is_none()
+                && application.busy_with().is_none()
                 && self.schedule_of(application, service).is_some()
                 && self.can_back_up(application.id, service)
                 && !self.is_moving(application, service)

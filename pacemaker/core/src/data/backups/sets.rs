@@ -137,22 +137,32 @@ impl LogCommand for RestoreSet {
             );
             return Err(RejectionCode::Invalid.with(reason));
         };
-        for (service, order) in &orders {
-            state.check_not_moving(application, service)?;
-            state.check_restorable(application, service)?;
-            if !application.is_new_order(service, order)? {
-                return Ok(Outcome::Done);
-            }
-        }
-        for (service, _) in &orders {
-            change.place_lost_data(id, service)?;
-        }
-        change.order_set(id, orders);
+        change.restore_set(id, orders)?;
         Ok(Outcome::Done)
     }
 }
 
 impl Transition<'_> {
+    /// Orders the restores of a set, unless they are running already.
+    pub(crate) fn restore_set(
+        &mut self,
+        id: ApplicationId,
+        orders: Vec<(ServiceName, BackupOrder)>,
+    ) -> Result<(), Rejection> {
+        let (state, application) = (&*self.state, self.state.find_application(id)?);
+        for (service, order) in &orders {
+            state.check_not_moving(application, service)?;
+            state.check_restorable(application, service)?;
+            if !application.is_new_order(service, order)? {
+                return Ok(());
+            }
+        }
+        for (service, _) in &orders {
+            self.place_lost_data(id, service)?;
+        }
+        self.order_set(id, orders);
+        Ok(())
+    }
     fn order_set(&mut self, id: ApplicationId, orders: Vec<(ServiceName, BackupOrder)>) {
         let services = orders.iter().map(|(service, _)| service.clone()).collect();
         let number = orders
@@ -162,7 +172,8 @@ impl Transition<'_> {
         for (service, order) in orders {
             self.submit_order(id, &service, order);
         }
-        if let Some(application) = self.application(id) {
+        // The backups of a point have no set of their own.
+        if let Some(application) = self.application(id).filter(|_| number > 0) {
             let last = application.last_set.get_or_insert_default();
             *last = LastSet {
                 number: last.number.max(number),

@@ -6,7 +6,7 @@ use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{AdoptProtocol, Command, DeleteBackup, MarkPoint, Protect};
 use pacemaker_core::limits::{BACKUPS_KEPT, RECENT_BACKUP, VERSIONS_PER_APPLICATION_MAX};
-use pacemaker_core::protection::PointReadiness;
+use pacemaker_core::protection::PointPlan;
 
 use super::backups::{back_up, numbers, record_outcome, restore, service, world};
 use super::files::deploy;
@@ -27,9 +27,9 @@ pub(super) fn protect(world: &mut World, application: ApplicationId) {
 }
 
 /// The readiness for a point at a time when no existing backup is recent.
-fn readiness_later(world: &World) -> PointReadiness {
+fn readiness_later(world: &World) -> PointPlan {
     let later = world.now.after(RECENT_BACKUP).after(Span::seconds(1));
-    world.state.point_readiness(SHOP, later)
+    world.state.plan_mark(SHOP, later)
 }
 
 #[test]
@@ -58,15 +58,9 @@ fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
 
     record_outcome(&mut world, order, Err("the disk is full".to_owned()));
 
-    let reason = "could not back up `uploads`: the disk is full".to_owned();
-    assert_eq!(
-        world.state.point_readiness(SHOP, world.now),
-        PointReadiness::Impossible(reason)
-    );
-    assert_eq!(
-        readiness_later(&world),
-        PointReadiness::Lacks(vec![service()])
-    );
+    let gaps = world.state.plan_mark(SHOP, world.now).gaps;
+    assert!(gaps[0].reason.ends_with("the disk is full"), "{gaps:?}");
+    assert_eq!(readiness_later(&world).to_back_up, [service()]);
 }
 
 #[test]
@@ -89,7 +83,7 @@ fn service_that_was_detached_long_ago_does_not_prevent_points() {
 
     assert_eq!(numbers(&world), [1]);
     assert!(!world.state.can_back_up(SHOP, &service()));
-    assert_eq!(readiness_later(&world), PointReadiness::Ready([].into()));
+    assert_eq!(readiness_later(&world), PointPlan::default());
 }
 
 #[test]
@@ -100,29 +94,23 @@ fn lost_data_makes_a_point_impossible() {
     protect(&mut world, SHOP);
 
     let readiness = readiness_later(&world);
-    assert!(
-        matches!(readiness, PointReadiness::Impossible(_)),
-        "{readiness:?}"
-    );
+    assert!(!readiness.is_possible(), "{readiness:?}");
 }
 
 #[test]
 fn point_after_a_restore_needs_a_backup_of_the_restored_data() {
     let mut world = world(325);
     protect(&mut world, SHOP);
-    let readiness = |world: &World| world.state.point_readiness(SHOP, world.now);
+    let readiness = |world: &World| world.state.plan_mark(SHOP, world.now);
     back_up(&mut world, None);
     back_up(&mut world, None);
 
     restore(&mut world, Some(1));
 
-    assert_eq!(readiness(&world), PointReadiness::Lacks(vec![service()]));
+    assert_eq!(readiness(&world).to_back_up, [service()]);
     back_up(&mut world, None);
     // The replaced data has the number 3.
-    assert_eq!(
-        readiness(&world),
-        PointReadiness::Ready([(service(), Some(4))].into())
-    );
+    assert_eq!(readiness(&world).services, [(service(), Some(4))].into());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use common::manifest::service::POSTGRES;
 use common::time::Span;
 use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
 use pacemaker_core::data::UpgradeOutcome;
-use pacemaker_core::protection::PointReadiness;
+
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::upgrades::MajorVersions;
@@ -120,15 +120,12 @@ fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
     let mut world = switching();
     base(&mut world);
     protect(&mut world, SHOP);
-    let readiness = |world: &World| world.state.point_readiness(SHOP, world.now);
-    assert_ne!(
-        readiness(&world),
-        PointReadiness::Ready([(name(), None)].into())
-    );
+    let readiness = |world: &World| world.state.plan_mark(SHOP, world.now);
+    assert_ne!(readiness(&world).services, [(name(), None)].into());
 
     world.now = world.now.after(Span::seconds(1));
     apply_step(&mut world, UpgradeOutcome::Done);
     apply_step(&mut world, UpgradeOutcome::Serving(17));
 
-    assert_eq!(readiness(&world), PointReadiness::Lacks(vec![name()]));
+    assert_eq!(readiness(&world).to_back_up, [name()]);
 }

@@ -1,0 +1,250 @@
+//! The definition that an application gets back from a point, and the effects of that which no definition shows.
+
+use common::api::VersionState;
+use common::api::comparison::Risk;
+use common::api::definitions::Stopped;
+use common::api::protection::ReturnPoint;
+use common::id::ApplicationId;
+use common::job::{JobKind, StepName};
+
+use super::compare::Effect;
+use super::risks::revived_secret;
+use super::write::settings_of;
+use super::{is_secret, variables_of};
+use crate::applications::scale::Scale;
+use crate::cluster::VersionPlacement;
+use crate::jobs::switching_steps;
+use crate::log_command::LogCommand as _;
+use crate::records::applications::{Application, Version, VersionGoal};
+use crate::records::definitions::{Code, Definition};
+use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::transition::Transition;
+
+impl State {
+    /// The definition of a point, without the domains that other applications have by now.
+    pub(crate) fn definition_at(
+        &self,
+        application: &Application,
+        point: &ReturnPoint,
+    ) -> Definition {
+        let now = self.definition_of(application);
+        let Some(owned) = application.definition_of_point(point) else {
+            // A point of protocol version 5 only names a release.
+            let release = point
+                .release
+                .and_then(|number| application.versions.get(&number));
+            return release.into_iter().fold(now, Definition::rolled_back);
+        };
+        let mut wanted = owned.clone();
+        wanted.domains.retain(|name, _| {
+            self.claims
+                .get(name.as_str())
+                .is_none_or(|owner| *owner == application.id)
+        });
+        // The copy of its data has ended by now.
+        wanted
+            .stopped
+            .take_if(|stopped| *stopped >= Stopped::Publishing);
+        // Code that has been deployed cannot be taken away again.
+        let release = application
+            .current_version()
+            .filter(|_| wanted.code.is_none());
+        release.into_iter().fold(wanted, Definition::rolled_back)
+    }
+
+    /// The release that runs a definition; none if the current one does. Nothing of today's workspace is added to it.
+    fn release_for(
+        &self,
+        application: &Application,
+        wanted: &Definition,
+    ) -> Result<Option<Version>, Rejection> {
+        let Some((code, current)) = wanted.code.clone().zip(application.current_version()) else {
+            return Ok(None);
+        };
+        let Code {
+            manifest,
+            source,
+            package,
+            revision,
+            has_sandbox,
+            spec,
+            workspace_secrets,
+        } = code;
+        let mut releases = application.versions.values();
+        let same = releases
+            .rfind(|version| (&version.package, &version.manifest) == (&package, &manifest));
+        let mut version = Version {
+            repeats: same.map(|version| version.repeats.unwrap_or(version.number)),
+            credentials: current
+                .credentials
+                .clone()
+                .filter(|_| current.spec.services == spec.services),
+            settings: settings_of(&wanted.variables)?,
+            overrides: wanted.overrides.clone(),
+            quantities: wanted.quantities.clone(),
+            // As in a rollback, older migrations must not run on newer data.
+            is_released: true,
+            retreat: None,
+            manifest,
+            source,
+            package,
+            revision,
+            has_sandbox,
+            spec,
+            workspace_secrets,
+            ..same.unwrap_or(current).clone()
+        };
+        let node = application.data_node.and_then(|node| self.nodes.get(&node));
+        let pinned = application
+            .current_types()
+            .find_map(|spec| spec.placement.node.as_deref());
+        version.pin_to_data_node(
+            node.map(|node| node.node.description.key.as_str())
+                .or(pinned),
+        );
+        let is_current = (version.code(), &version.settings, &version.overrides)
+            == (current.code(), &current.settings, &current.overrides);
+        Ok((!is_current).then_some(version))
+    }
+
+    /// Completes `wanted` with the state that a return ends in, and describes what else that does.
+    pub(super) fn return_effects(
+        &self,
+        application: &Application,
+        (point, has_data): (&ReturnPoint, bool),
+        running: &Definition,
+        wanted: &mut Definition,
+    ) -> Vec<Effect> {
+        let owned = application.definition_of_point(point);
+        wanted.stopped = owned.map_or(running.stopped, |_| {
+            self.definition_at(application, point).stopped
+        });
+        let mut effects = Vec::new();
+        let mut note = |text: String| effects.push(Effect::note(text, None));
+        if has_data {
+            point.describe_rewind().into_iter().for_each(&mut note);
+        }
+        if !point.has_definition
+            && point
+                .release
+                .is_some_and(|number| !application.versions.contains_key(&number))
+        {
+            note(
+                "the release of this point is no longer kept, so the current one stays".to_owned(),
+            );
+        }
+        for name in owned
+            .iter()
+            .flat_map(|owned| owned.domains.keys())
+            .filter(|name| !wanted.domains.contains_key(*name))
+        {
+            note(format!(
+                "the domain `{name}` does not come back, because another application has it"
+            ));
+        }
+        if let Some(code) = &wanted.code {
+            let today = self.secrets_from_workspace(application, &code.spec);
+            for (name, _) in code
+                .workspace_secrets
+                .iter()
+                .filter(|(name, value)| today.get(*name) != Some(*value))
+            {
+                note(format!(
+                    "the workspace's secret `{name}` has its earlier value only until the next release"
+                ));
+            }
+        }
+        let current = application
+            .current_version()
+            .map(|version| variables_of(&version.settings));
+        let revived = wanted.variables.iter().filter(|(key, value)| {
+            is_secret(key, value)
+                && current
+                    .as_ref()
+                    .is_some_and(|current| current.get(*key) != Some(*value))
+        });
+        effects.extend(revived.map(|(key, _)| revived_secret(key, "")));
+        effects
+    }
+}
+
+/// The warning if a protected application loses a channel, on which its approvals are announced.
+pub(super) fn silenced_channels(running: &Definition, wanted: &Definition) -> Vec<Effect> {
+    let removed = running
+        .channels
+        .iter()
+        .filter(|channel| !wanted.channels.contains(channel));
+    let texts =
+        removed.map(|channel| format!("approvals are no longer announced to {}", channel.receiver));
+    texts
+        .map(|text| Effect::note(text, Some(Risk::OpensAccess)))
+        .collect()
+}
+
+impl Transition<'_> {
+    /// Gives an idle application a definition that it has had before, with a release if its processes change.
+    pub(crate) fn reinstate(
+        &mut self,
+        id: ApplicationId,
+        wanted: &Definition,
+        summary: String,
+    ) -> Result<(), Rejection> {
+        let application = self.state.find_application(id)?;
+        let before = self.state.definition_of(application);
+        let defined = self
+            .state
+            .defined(application.clone(), wanted, self.by.as_deref())?;
+        if let Some(version) = self.state.release_for(application, wanted)? {
+            application.check_names(&version.spec.services)?;
+            self.state
+                .check_quota(application, &version, VersionPlacement::Current)?;
+            self.begin_release(
+                id,
+                Version {
+                    change: Some(summary),
+                    ..version
+                },
+            )?;
+        } else {
+            Scale {
+                application: id,
+                quantities: wanted.quantities.clone(),
+            }
+            .apply(self)?;
+        }
+        self.write_definition(defined, &before, wanted);
+        Ok(())
+    }
+
+    fn begin_release(&mut self, id: ApplicationId, wanted: Version) -> Result<(), Rejection> {
+        let lacks_services = wanted.credentials.is_none() && !wanted.spec.services.is_empty();
+        let first = lacks_services.then_some(StepName::Services);
+        let steps: Vec<StepName> = first.into_iter().chain(switching_steps()).collect();
+        if let Outcome::Job { version, .. } =
+            self.redeploy(id, &wanted, JobKind::Rollback, &steps)?
+            && let Some(version) = self.version(id, version)
+        {
+            (version.spec, version.workspace_secrets) = (wanted.spec, wanted.workspace_secrets);
+            version.repeats = wanted.repeats;
+        }
+        Ok(())
+    }
+
+    /// Stops the releases that run next to the current one, except the warm one. No definition has them.
+    pub(crate) fn stop_other_releases(&mut self, id: ApplicationId) {
+        self.end_canary(id);
+        let Some(application) = self.application(id) else {
+            return;
+        };
+        let needed = [
+            application.current,
+            application.warm.map(|warm| warm.version),
+        ];
+        for version in application.versions.values_mut() {
+            if version.state == VersionState::Running && !needed.contains(&Some(version.number)) {
+                (version.goal, version.state) = (VersionGoal::Registered, VersionState::Ready);
+            }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Procedures: jobs that consist of other jobs, such as the return to a point.
+//!
+//! ```text
+//! a stage begins its parts ─► they end ─► the next stage, or one that goes back ─► … ─► the job ends
+//! ```
+//! A procedure advances at the end of every command, so it needs neither a client nor a particular leader. Its parts are
+//! ordinary jobs, which it begins with ordinary commands. In between, nothing else may begin a job of its application.
+//!
+//! To add one, write its record in `records::procedures`, its stages in a file here, and its line in `next_stage`.
+
+pub(crate) mod returning;
+
+use std::collections::BTreeSet;
+
+use common::id::JobId;
+use common::job::{JobFailure, JobKind, JobState, StepName};
+
+use crate::jobs::abort::AbortJob;
+use crate::jobs::waiting_step;
+use crate::log_command::LogCommand as _;
+use crate::records::applications::VersionTarget;
+use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
+use crate::records::procedures::{Procedure, Progress, Work};
+use crate::state::State;
+use crate::transition::Transition;
+
+impl Procedure {
+    const fn new(work: Work) -> Self {
+        Self {
+            work,
+            awaited: BTreeSet::new(),
+            failure: None,
+            is_aborted: false,
+        }
+    }
+
+    /// True if nothing else may change its application.
+    const fn is_exclusive(&self) -> bool {
+        match &self.work {
+            Work::Return(_) => true,
+        }
+    }
+
+    /// Stops waiting for the parts that have ended.
+    fn collect_parts(&mut self, state: &State) {
+        self.awaited.retain(|id| {
+            let Some(part) = state.job(*id) else {
+                return false;
+            };
+            let aborted = || (part.state == JobState::Aborted).then(|| aborted(*id));
+            self.failure = self
+                .failure
+                .take()
+                .or_else(|| part.failure.clone())
+                .or_else(aborted);
+            !part.state.is_final()
+        });
+    }
+}
+
+fn aborted(job: JobId) -> JobFailure {
+    JobFailure::new(StepName::Stop, "aborted", format!("job {job} was aborted"))
+}
+
+/// The failure of a stage that was refused. Its step is set when the job ends.
+fn refused(rejection: Rejection) -> JobFailure {
+    JobFailure::new(StepName::Stop, "refused", rejection.message)
+}
+
+impl Transition<'_> {
+    /// Creates the job of a procedure. The jobs that this command has begun after `last_job` become its parts.
+    fn begin_procedure(
+        &mut self,
+        (kind, steps): (JobKind, &[StepName]),
+        target: VersionTarget,
+        work: Work,
+        last_job: u64,
+    ) -> Outcome {
+        let outcome = self.add_job(kind, target, steps);
+        if let Outcome::Job { job, .. } = outcome {
+            if let Some(first) = steps.first() {
+                self.enter_step(job, *first);
+            }
+            self.store_procedure(job, Procedure::new(work), last_job);
+        }
+        outcome
+    }
+
+    /// Advances all procedures as far as the state allows.
+    pub(crate) fn advance_procedures(&mut self) {
+        for job in Vec::from_iter(self.state.procedures.keys().copied()) {
+            while self.advance_procedure(job) {}
+        }
+    }
+
+    /// Returns true if something has happened.
+    fn advance_procedure(&mut self, job: JobId) -> bool {
+        let last_job = self.state.counters.job;
+        let result = self.within_procedure(job, |change, procedure| {
+            procedure.collect_parts(change.state);
+            if !procedure.awaited.is_empty() {
+                return Err(RejectionCode::Busy.with(""));
+            }
+            change.next_stage_of(job, procedure).or_else(|rejection| {
+                if rejection.code == RejectionCode::Busy {
+                    return Err(rejection);
+                }
+                procedure.failure = Some(refused(rejection));
+                Ok(Progress::Continued)
+            })
+        });
+        let has_advanced = result.is_ok() || self.state.counters.job != last_job;
+        if let Some((id, _)) = self.target_of(job).filter(|_| has_advanced) {
+            self.settle(id);
+            self.end_resuming(id);
+            self.settle_data_jobs();
+        }
+        has_advanced
+    }
+
+    /// Begins the next stage. Fails as busy if that must wait. Given a failure, a stage must not be refused again.
+    fn next_stage_of(
+        &mut self,
+        job: JobId,
+        procedure: &mut Procedure,
+    ) -> Result<Progress, Rejection> {
+        if procedure.is_aborted {
+            procedure.failure.get_or_insert_with(|| aborted(job));
+        }
+        let failure = procedure.failure.clone();
+        let progress = match &mut procedure.work {
+            Work::Return(work) => self.advance_return(job, work, failure),
+        }?;
+        procedure.failure = None;
+        Ok(progress)
+    }
+
+    /// Lets a procedure act, in the name of its author, and as if its application were idle.
+    fn within_procedure(
+        &mut self,
+        job: JobId,
+        act: impl FnOnce(&mut Self, &mut Procedure) -> Result<Progress, Rejection>,
+    ) -> Result<(), Rejection> {
+        let procedure = self.state.procedures.remove(&job);
+        let mut procedure = procedure.ok_or_else(|| stale(format!("job {job} has ended")))?;
+        let (last_job, record) = (self.state.counters.job, self.state.job(job));
+        let (id, author) = record.map(|job| (job.application, job.by.clone())).unzip();
+        let by = std::mem::replace(&mut self.by, author.flatten());
+        if let Some(application) = id.and_then(|id| self.state.applications.get_mut(&id)) {
+            application.procedure.take_if(|own| *own == job);
+        }
+        let result = act(self, &mut procedure);
+        self.by = by;
+        if let Ok(Progress::Ended(failure)) = result {
+            self.end_procedure(job, &procedure, failure);
+            return Ok(());
+        }
+        self.store_procedure(job, procedure, last_job);
+        result.map(drop)
+    }
+
+    fn store_procedure(&mut self, job: JobId, mut procedure: Procedure, last_job: u64) {
+        let begun = self.state.jobs.range(JobId(last_job.saturating_add(1))..);
+        for part in Vec::from_iter(begun.map(|(id, _)| *id).filter(|id| *id != job)) {
+            procedure.awaited.insert(part);
+            if let Some(record) = self.job(part) {
+                record.job.parent = Some(job);
+            }
+            if let Some(record) = self.job(job) {
+                record.job.parts.push(part);
+            }
+        }
+        let id = self
+            .state
+            .job(job)
+            .map(|job| job.application)
+            .filter(|_| procedure.is_exclusive());
+        // Waiting is no change of the application, so the planner is not woken.
+        if let Some(application) = id.and_then(|id| self.state.applications.get_mut(&id)) {
+            application.procedure = Some(job);
+        }
+        self.state.procedures.insert(job, procedure);
+    }
+
+    /// Ends the running step of a procedure, and begins another.
+    fn enter_step(&mut self, job: JobId, name: StepName) {
+        let now = self.now();
+        let Some(steps) = self.job(job).map(|record| &mut record.job.steps) else {
+            return;
+        };
+        if steps.iter().all(|step| step.name != name) {
+            steps.push(waiting_step(name));
+        }
+        for step in steps {
+            step.started.get_or_insert(now);
+            if step.name == name {
+                step.state = JobState::Running;
+                return;
+            }
+            (step.state, step.ended) = (JobState::Succeeded, step.ended.or(Some(now)));
+        }
+    }
+
+    fn end_procedure(&mut self, job: JobId, procedure: &Procedure, failure: Option<JobFailure>) {
+        let now = self.now();
+        self.touch_job(job);
+        let Some(record) = self.job(job).filter(|record| !record.job.state.is_final()) else {
+            return;
+        };
+        let state = match failure {
+            None => JobState::Succeeded,
+            Some(_) if procedure.is_aborted => JobState::Aborted,
+            Some(_) => JobState::Failed,
+        };
+        let step = record.step();
+        let job = &mut record.job;
+        (job.state, job.finished) = (state, Some(now));
+        job.failure = failure
+            .filter(|_| state == JobState::Failed)
+            .map(|failure| JobFailure {
+                step: step.unwrap_or(failure.step),
+                ..failure
+            });
+        for entry in job.steps.iter_mut().filter(|entry| !entry.state.is_final()) {
+            let is_skipped = state != JobState::Succeeded && Some(entry.name) != step;
+            entry.state = if is_skipped { JobState::Aborted } else { state };
+            entry.ended = entry.started.map(|_| now);
+        }
+    }
+
+    /// Aborts the parts of a procedure, which then goes back. A part that can no longer be aborted ends first.
+    pub(crate) fn abort_procedure(&mut self, job: JobId) -> Result<Outcome, Rejection> {
+        let procedure = self.state.procedures.get_mut(&job);
+        let procedure = procedure.ok_or_else(|| stale(format!("job {job} has ended")))?;
+        // A second abort must not interrupt the way back.
+        if !std::mem::replace(&mut procedure.is_aborted, true) {
+            for job in procedure.awaited.clone() {
+                AbortJob { job }.apply(self).unwrap_or(Outcome::Done);
+            }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The parts that a procedure waits for; none for another job.
+    pub(crate) fn awaited_parts(&self, job: JobId) -> Option<&BTreeSet<JobId>> {
+        Some(&self.procedures.get(&job)?.awaited)
+    }
+}

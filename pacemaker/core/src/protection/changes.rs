@@ -1,0 +1,164 @@
+//! The points that a change needs, judged by its effects on a copy of the state and not by its endpoint.
+
+use std::collections::BTreeMap;
+
+use common::api::workspaces::WorkspaceChange;
+use common::id::{ApplicationId, ChannelId, WorkspaceStub};
+use common::job::JobKind;
+
+use super::plan::PointDepth;
+use crate::records::applications::Application;
+use crate::records::definitions::{Code, Definition};
+use crate::records::users::Scope;
+use crate::state::State;
+
+/// The point that a change needs for one application.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NeededPoint {
+    /// The data that it must have.
+    pub depth: PointDepth,
+    /// The change in a user's words; none if the definition does not show it.
+    pub summary: Option<String>,
+}
+
+/// True if other programs run with the data, or run at other times.
+fn runs_other_programs(before: &Definition, wanted: &Definition) -> bool {
+    let content = |code: &Code| (code.id(), code.package.clone());
+    let mut types = wanted.types();
+    let mut crons = wanted.crons.iter();
+    before.code.as_ref().map(content) != wanted.code.as_ref().map(content)
+        || types.any(|new| {
+            before
+                .types()
+                .all(|old| (&old.name, &old.runtime) != (&new.name, &new.runtime))
+        })
+        || crons.any(|(key, cron)| before.crons.get(key) != Some(cron))
+}
+
+fn summarize(before: &Definition, wanted: &Definition) -> Option<String> {
+    let is_new = |code: &&Code| {
+        before
+            .code
+            .as_ref()
+            .is_none_or(|old| old.source != code.source)
+    };
+    match wanted
+        .code
+        .as_ref()
+        .filter(is_new)
+        .map(|code| &code.revision)
+    {
+        Some(Some(revision)) => Some(format!("deployed commit {:.8}", revision.commit)),
+        Some(None) => Some("deployed other code".to_owned()),
+        None => (before != wanted).then(|| before.summarize(wanted)),
+    }
+}
+
+impl State {
+    /// The points that are needed before this state becomes `after`, by their protected applications.
+    #[must_use]
+    pub fn points_before(&self, after: &Self) -> BTreeMap<ApplicationId, NeededPoint> {
+        let mut points = BTreeMap::new();
+        for new in after
+            .applications
+            .values()
+            .filter(|new| new.changed > self.applied || new.protection.is_some())
+        {
+            let old = self.applications.get(&new.id);
+            let Some(point) = old.and_then(|old| self.point_before(old, after, new)) else {
+                continue;
+            };
+            for id in after.protected_within_reach(new.id) {
+                if id == new.id {
+                    points.insert(id, point.clone());
+                } else if point.depth > PointDepth::Definition {
+                    // Only its data can change, so no smaller undo would do anything.
+                    let summary = Some(format!("changed `{}`, which uses its data", new.name));
+                    points.entry(id).or_insert(NeededPoint {
+                        depth: PointDepth::Exact,
+                        summary,
+                    });
+                }
+            }
+        }
+        points
+    }
+
+    fn point_before(
+        &self,
+        old: &Application,
+        after: &Self,
+        new: &Application,
+    ) -> Option<NeededPoint> {
+        let job = after.running_job(new).map(|record| &record.job);
+        let job = job.filter(|job| {
+            Some(job.id) != old.job && ![JobKind::Stop, JobKind::Deregister].contains(&job.kind)
+        });
+        let canary = new
+            .rules
+            .trial
+            .filter(|trial| old.rules.trial != Some(*trial));
+        let started = job
+            .map(|job| job.version_number)
+            .or_else(|| canary.map(|trial| trial.version));
+        let started = started.and_then(|number| new.versions.get(&number));
+        let before = self.definition_of(old);
+        let wanted = started
+            .into_iter()
+            .fold(after.definition_of(new), Definition::rolled_back);
+        let returned = after.return_of(new).filter(|_| old.procedure.is_none());
+        let replaces_data = returned.is_some_and(|(_, has_data)| has_data)
+            || after.transfers.contains_key(&new.id) && !self.transfers.contains_key(&new.id);
+        let depth = if replaces_data || runs_other_programs(&before, &wanted) {
+            PointDepth::Exact
+        } else if started.is_some() {
+            PointDepth::Recent
+        } else {
+            (before != wanted).then_some(PointDepth::Definition)?
+        };
+        let summary = returned.map(|(number, _)| format!("returned to point {number}"));
+        Some(NeededPoint {
+            depth,
+            summary: summary.or_else(|| summarize(&before, &wanted)),
+        })
+    }
+
+    /// A protected application that would lose a value of its workspace. No undo could give it back for good, because
+    /// that would change what the other applications get.
+    #[must_use]
+    pub fn loses_workspace_value(
+        &self,
+        stub: &WorkspaceStub,
+        change: &WorkspaceChange,
+    ) -> Option<ApplicationId> {
+        let workspace = self.workspace_by_stub(stub)?;
+        let is_lost = |(name, value)| {
+            workspace.secrets.contains(name)
+                || workspace
+                    .variables
+                    .get(name)
+                    .is_some_and(|old| Some(old) != value)
+        };
+        let variables = change
+            .variables
+            .iter()
+            .map(|(name, value)| (name, value.as_ref()));
+        let mut all = variables.chain(change.secrets.keys().map(|name| (name, None)));
+        let inside = self
+            .protected()
+            .find(|application| application.workspace == workspace.id)?;
+        all.any(is_lost).then_some(inside.id)
+    }
+
+    /// A protected application whose approvals are announced on a channel that is shared, or is an approver's.
+    #[must_use]
+    pub fn announced_on(&self, id: ChannelId) -> Option<ApplicationId> {
+        let channel = &self.notifications.channels.get(&id)?.subscription;
+        let is_read = channel
+            .user
+            .as_ref()
+            .is_none_or(|user| self.is_approver(user));
+        let mut ids = self.protected().map(|application| application.id);
+        ids.find(|id| is_read && self.covers(channel.scope, Scope::Application(*id)))
+    }
+}

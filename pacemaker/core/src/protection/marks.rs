@@ -1,0 +1,130 @@
+//! The points of protocol version 5, which refer to a release instead of owning a definition.
+//!
+//! They are made only during an upgrade. Pacemakers of both versions apply these rules, so they never change.
+
+use std::collections::BTreeMap;
+
+use common::api::protection::ReturnPoint;
+use common::id::{ApplicationId, ServiceName, VersionNumber};
+use common::protocol::Feature;
+use common::time::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::plan::PointPlan;
+use crate::limits::{NAME_MAX_CHARACTERS, PROTECTED_PERIOD, RECENT_BACKUP};
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::Application;
+use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
+use crate::text::truncate;
+use crate::transition::Transition;
+
+/// The points after which only a new backup makes another.
+const MARKS_MAX: usize = 200;
+/// The operations that one point lists.
+const OPERATIONS_LISTED: usize = 10;
+const DAY: Span = Span::seconds(24 * 3_600);
+
+/// Records such a point, or else orders the backups that it lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkPoint {
+    /// The protected application.
+    pub application: ApplicationId,
+    /// The operation that follows, with its author. None only orders backups.
+    pub before: Option<String>,
+}
+
+impl LogCommand for MarkPoint {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::Protection)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let (id, now) = (self.application, change.now());
+        let plan = change.state.plan_mark(id, now);
+        match &self.before {
+            Some(before) if plan.gaps.is_empty() && plan.is_ready() => {
+                if let Some(application) = change.application(id) {
+                    application.add_mark(now, plan.services, before);
+                }
+            }
+            None if plan.gaps.is_empty() && !plan.to_back_up.is_empty() => {
+                change.back_up_for_point(id, &plan.to_back_up);
+            }
+            Some(_) | None => return Err(stale("the backups have changed in the meantime")),
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl State {
+    /// The point that [`MarkPoint`] would make now. With a gap, it makes none.
+    #[must_use]
+    pub fn plan_mark(&self, id: ApplicationId, now: Timestamp) -> PointPlan {
+        let application = self.applications.get(&id);
+        let mut plan = application.map_or_else(PointPlan::default, |application| {
+            self.plan_data(application, None, now)
+        });
+        for gap in &mut plan.gaps {
+            gap.service = None;
+        }
+        plan
+    }
+}
+
+impl Application {
+    fn add_mark(
+        &mut self,
+        at: Timestamp,
+        services: BTreeMap<ServiceName, Option<u64>>,
+        before: &str,
+    ) {
+        let Some(protection) = &mut self.protection else {
+            return;
+        };
+        let number = protection.next_number();
+        let points = &mut protection.points;
+        points.retain(|point| at.since(point.at) <= PROTECTED_PERIOD);
+        let before = truncate(before, 2 * NAME_MAX_CHARACTERS);
+        let is_full = points.len() >= MARKS_MAX;
+        // Without an archive or a new release, another point would restore the same.
+        let is_same = |last: &ReturnPoint| {
+            last.release == self.current && services.values().all(Option::is_some)
+        };
+        match points.last_mut() {
+            Some(last)
+                if last.services == services
+                    && (is_full || is_same(last) && at.since(last.at) < RECENT_BACKUP) =>
+            {
+                last.before.push(before);
+                last.before.dedup();
+                last.before.truncate(OPERATIONS_LISTED);
+            }
+            Some(_) | None => points.push(ReturnPoint {
+                number,
+                at,
+                release: self.current,
+                services,
+                before: vec![before],
+                ..ReturnPoint::default()
+            }),
+        }
+    }
+
+    /// True for the release of a day's first point, if that point has no definition of its own.
+    pub(crate) fn is_kept_for_point(&self, release: VersionNumber) -> bool {
+        let day = |point: &ReturnPoint| point.at.0.checked_div(DAY.0);
+        let all = self.protection.iter();
+        let days = all.flat_map(|protection| {
+            protection
+                .points
+                .chunk_by(|earlier, later| day(earlier) == day(later))
+        });
+        days.filter_map(<[ReturnPoint]>::first)
+            .any(|first| first.release == Some(release) && !first.has_definition)
+    }
+}

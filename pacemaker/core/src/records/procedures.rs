@@ -1,0 +1,71 @@
+//! The records of jobs that consist of other jobs: see `procedures`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::id::{JobId, ServiceName};
+use common::job::JobFailure;
+use common::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::definitions::Definition;
+
+/// A running job that consists of other jobs, its parts.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Procedure {
+    pub(crate) work: Work,
+    /// The parts that have not ended.
+    pub(crate) awaited: BTreeSet<JobId>,
+    /// The first failure of a part that the work has not handled yet.
+    pub(crate) failure: Option<JobFailure>,
+    pub(crate) is_aborted: bool,
+}
+
+/// The kinds of procedures, each with its progress.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Work {
+    Return(Box<Return>),
+}
+
+/// The result of advancing a procedure that does not have to wait.
+#[derive(Debug)]
+pub(crate) enum Progress {
+    /// Its next stage has begun.
+    Continued,
+    /// It has ended, with this failure if there is one.
+    Ended(Option<JobFailure>),
+}
+
+/// The return of an application to a point.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Return {
+    pub(crate) point: u64,
+    /// The time of the point.
+    pub(crate) at: Timestamp,
+    /// The definition that comes back if the return fails.
+    pub(crate) before: Definition,
+    pub(crate) wanted: Definition,
+    /// The backup of each service; none until its archive has been replayed.
+    pub(crate) sources: BTreeMap<ServiceName, Option<u64>>,
+    pub(crate) stage: ReturnStage,
+    /// The failure that it is going back for.
+    pub(crate) cause: Option<JobFailure>,
+}
+
+/// The stages of a return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ReturnStage {
+    /// The release of the point starts on the present data.
+    Defining,
+    /// It becomes current while the application is stopped, because it cannot start on that data.
+    DefiningStopped,
+    /// Archives are replayed, and other releases stop.
+    Recovering,
+    /// The backups are restored as a set.
+    Restoring,
+    /// The application starts.
+    Starting,
+    /// After a failure, services that were already restored get their data back.
+    RevertingData,
+    /// The earlier definition comes back.
+    Reverting,
+}

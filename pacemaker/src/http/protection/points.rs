@@ -1,0 +1,170 @@
+//! Makes the point that a request needs, after the backups that it lacks.
+
+use std::time::Duration;
+
+use common::api::ProblemCode;
+use common::api::protection::RETURN_POINT;
+use common::protocol::Feature;
+use http::HeaderName;
+use http::header::RETRY_AFTER;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, MakePoint, MarkPoint};
+use pacemaker_core::limits::WAITING_REQUEST_TTL;
+use pacemaker_core::protection::{GapHandling, PointDepth, PointPlan, PointRequest};
+use tokio::time::{Instant, timeout_at};
+
+use crate::http::Api;
+use crate::http::error::{ApiResult, Failure};
+
+/// How long a request that can be repeated waits for backups. After a few seconds, clients try another pacemaker.
+const BACKUP_WAIT: Duration = Duration::from_secs(2);
+/// The longest wait of a stream for backups, because a stream cannot be repeated.
+const STREAM_BACKUP_WAIT: Duration = Duration::from_secs(6 * 3_600);
+
+/// One point of a request.
+pub(super) struct PointMaker<'a> {
+    pub(super) api: &'a Api,
+    pub(super) request: PointRequest,
+    /// The operation, with its author.
+    pub(super) before: String,
+    pub(super) is_stream: bool,
+    pub(super) is_from_older_pm: bool,
+}
+
+/// The result of an attempt to make a point.
+#[derive(Debug, Default)]
+pub(super) struct PointOutcome {
+    /// The lines for the user: how to undo the request, and warnings.
+    pub(super) messages: Vec<String>,
+    /// The reason why the request needs an approval.
+    pub(super) gap: Option<String>,
+}
+
+impl PointMaker<'_> {
+    fn owns_definition(&self) -> bool {
+        self.api.read(|state| state.supports(Feature::WholePoints))
+    }
+
+    fn plan(&self) -> PointPlan {
+        let (now, owns_definition) = (self.api.replica.now(), self.owns_definition());
+        self.api.read(|state| {
+            if owns_definition {
+                state.plan_point(&self.request, now)
+            } else {
+                state.plan_mark(self.request.application, now)
+            }
+        })
+    }
+
+    /// False for a change that a point of protocol version 5 could not undo.
+    fn is_useful(&self) -> bool {
+        self.request.depth > PointDepth::Definition || self.owns_definition()
+    }
+
+    /// What the point would lack, if that needs an approver.
+    pub(super) fn reason_to_wait(&self) -> Option<String> {
+        self.is_useful()
+            .then(|| self.plan().reasons(GapHandling::Wait))?
+    }
+
+    /// Records the point. Without an approval, it gives up at a gap that needs one.
+    pub(super) async fn make(&self, is_approved: bool) -> ApiResult<PointOutcome> {
+        if !self.is_useful() {
+            return Ok(PointOutcome::default());
+        }
+        let mut changes = self.api.replica.changes();
+        let deadline = Instant::now()
+            + if self.is_stream {
+                STREAM_BACKUP_WAIT
+            } else {
+                BACKUP_WAIT
+            };
+        // The cluster forgets a request that is not noted again in time.
+        let mut next_note = Instant::now();
+        loop {
+            changes.mark_unchanged();
+            let plan = self.plan();
+            let gap = plan.reasons(GapHandling::Wait);
+            let mut messages = Vec::from_iter(
+                plan.reasons(GapHandling::Warn)
+                    .map(|reason| format!("warning: {reason}")),
+            );
+            if !plan.is_possible() || gap.is_some() && !is_approved {
+                return Ok(PointOutcome { messages, gap });
+            }
+            let waits = plan.busy.as_ref().filter(|_| plan.to_back_up.is_empty());
+            if let Some(service) =
+                waits.filter(|_| Instant::now() < next_note || !self.owns_definition())
+            {
+                let until = if self.owns_definition() {
+                    deadline.min(next_note)
+                } else {
+                    deadline
+                };
+                if timeout_at(until, changes.changed()).await.is_err() && until == deadline {
+                    return Err(pending(&format!(
+                        "waiting for a backup of `{service}`, as a point to return to"
+                    )));
+                }
+                continue;
+            }
+            match self.api.propose(self.command(&plan)).await {
+                Ok(_) if plan.is_ready() => {
+                    messages.extend(self.api.read(|state| self.describe_undo(state)));
+                    return Ok(PointOutcome { messages, gap });
+                }
+                Err(failure) if !failure.is_stale() || deadline < Instant::now() => {
+                    return Err(failure);
+                }
+                Ok(_) => next_note = Instant::now() + WAITING_REQUEST_TTL.duration() / 4,
+                Err(_) => {}
+            }
+            self.api.catch_up().await;
+        }
+    }
+
+    /// The command that records the point, or else orders its backups.
+    fn command(&self, plan: &PointPlan) -> Command {
+        let before = plan.is_ready().then(|| self.before.clone());
+        if !self.owns_definition() {
+            let application = self.request.application;
+            return Command::MarkPoint(MarkPoint {
+                application,
+                before,
+            });
+        }
+        let request = self.request.clone();
+        Command::MakePoint(MakePoint { request, before })
+    }
+
+    fn describe_undo(&self, state: &State) -> Option<String> {
+        let id = self.request.application;
+        let points = &state.applications().get(&id)?.protection.as_ref()?.points;
+        // Another request may have made a point since.
+        let is_own = |text: &String| self.before.starts_with(text);
+        let point = points
+            .iter()
+            .rfind(|point| point.before.iter().any(is_own))
+            .or(points.last())?;
+        let command = point.undo_command(&state.typed(id));
+        let scope = if !point.is_setting {
+            point.to_string()
+        } else if self.is_from_older_pm {
+            "this needs the cluster's version of `pm`".to_owned()
+        } else {
+            "the data stays as it is".to_owned()
+        };
+        Some(format!("to undo this: `{command}` ({scope})"))
+    }
+}
+
+fn pending(text: &str) -> Failure {
+    let detail = format!("The cluster is {text}. Repeat the request within a minute.");
+    Failure::conflict(
+        ProblemCode::ReturnPointPending.as_str(),
+        "The request was not carried out yet.",
+        detail,
+    )
+    .with_header(RETRY_AFTER, 0)
+    .with_text_header(HeaderName::from_static(RETURN_POINT), text)
+}
