@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
+use common::api::NoQuery;
 use common::api::applications::LIST;
+use common::api::protection::REQUESTS;
 use common::api::statistics::{APPLICATIONS, Point, StatisticsQuery};
 use common::api::{ApplicationFilter, ApplicationView, JobFilter, VersionState, jobs};
 use common::id::{ApplicationId, NodeId};
@@ -121,7 +123,8 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
         step: Some(60),
         ..StatisticsQuery::default()
     };
-    let (views, statistics, rights, problems) = tokio::join!(
+    let (requests, views, statistics, rights, problems) = tokio::join!(
+        visitor.best_effort(visitor.get(&REQUESTS, (), &NoQuery {})),
         visitor.get(&LIST, (), &filter),
         visitor.best_effort(visitor.get(&APPLICATIONS, (), &statistics)),
         visitor.rights(),
@@ -159,9 +162,10 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     });
     let page = page.live(
         "problems",
-        html! { @if !problems.is_empty() {
-            p .trouble { "The cluster has problems. " a href="/machines" { "View problems" } }
-        } },
+        html! {
+            @if !problems.is_empty() { p .trouble { "The cluster has problems. " a href="/machines" { "View problems" } } }
+            (super::approvals::waiting(&requests.unwrap_or_default()))
+        },
     );
     let next_steps = super::administration::next_steps(&visitor, &rights).await;
     if views.is_empty() {

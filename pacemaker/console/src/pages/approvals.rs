@@ -32,6 +32,15 @@ pub(super) fn path(number: u64) -> String {
     format!("/approvals/{number}")
 }
 
+/// A link to each request that no approver has confirmed yet.
+pub(super) fn waiting(requests: &[ApprovalView]) -> Markup {
+    html! {
+        @for request in requests.iter().filter(|request| request.approved_by.is_none()) {
+            p .note { (request.by) " wants to " (request.action) ". " a href=(path(request.number)) { "Review this request" } }
+        }
+    }
+}
+
 async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
     let requests = visitor.get(&REQUESTS, (), &NoQuery {}).await?;
     let page = Page::new(Section::Applications, "Approval")

@@ -5,7 +5,7 @@ use crate::page::review::always_reviewed;
 use common::api::repositories::{FetchView, VIEW as REPOSITORY};
 use common::api::why::EXPLAIN;
 use common::api::{
-    ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery,
+    ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery, protection,
 };
 use common::instance::InstanceState;
 use common::job::Job;
@@ -17,12 +17,14 @@ use crate::api_calls::Visitor;
 use crate::labels::{Tone, app_status, current, has_crashed, pluralize, time};
 use crate::output::tail;
 use crate::page::{EMPTY, advice, sentence};
+use crate::pages::approvals;
 use crate::pages::jobs::failed_deployment;
 use crate::pages::new_application::repository::reason;
 
 /// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
 pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let (problems, unfetched, undeployed) = tokio::join!(
+    let (protection, problems, unfetched, undeployed) = tokio::join!(
+        visitor.best_effort(visitor.get(&protection::VIEW, app.view.id, &NoQuery {})),
         problems(visitor, app),
         fetch_alert(visitor, app),
         deploy_alert(visitor, app, jobs)
@@ -30,6 +32,10 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job
     let recipe = current(&app.view).and_then(|release| release.recipe.as_ref());
     html! {
         (problems) (unfetched) (undeployed)
+        @if let Some(protection) = protection.filter(|view| view.since.is_some()) {
+            (approvals::waiting(&protection.requests))
+            p .hint { "This application is protected. " a href=(app.path("/protection")) { "View its points" } }
+        }
         @for warning in recipe.iter().flat_map(|recipe| recipe.warnings(wall_clock())) { p .trouble { (warning) "." } }
         @for line in &app.view.routing { p .note { (advice(line, Some(app.view.id))) } }
     }

@@ -4,17 +4,19 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::NoQuery;
-use common::api::protection::{Approvers, BEGIN, END, ProtectionView, VIEW};
+use common::api::protection::{
+    Approvers, BEGIN, END, ProtectionView, RETURN, ReturnPoint, ReturnRequest, VIEW, quoted,
+};
 use common::id::ApplicationId;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::ApplicationPage;
+use super::{ApplicationPage, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::fields::{action, field, fields_form, joined, parse_all, table};
+use crate::fields::{action, field, fields_form, joined, parse_all, reviewed_action, table};
 use crate::labels::time;
-use crate::page::{FormResponse, Page, form, page, redirect, sentence};
+use crate::page::{FormResponse, Page, advice, form, page, redirect, sentence};
 use crate::pages::approvals;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -24,6 +26,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
             page(show).merge(form(begin)),
         )
         .route("/apps/{application}/protection/end", form(end))
+        .route("/apps/{application}/protection/restore", form(restore))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
@@ -44,20 +47,55 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 fn protected(app: &ApplicationPage, view: &ProtectionView) -> Markup {
     let rows = view.points.iter().rev().map(|point| {
         html! {
-            th scope="row" { (time(point.at)) small { (sentence(&point.to_string())) } }
-            td { @for operation in &point.before { div { (operation) } } }
-            td { code data-copy { "pm protect " (app.view.name) " --workspace " (app.view.workspace) " --restore " (point.number) } }
+            th scope="row" { "Point " (point.number) ", " (time(point.at)) small { (sentence(&point.to_string())) } }
+            td { @for operation in &point.before { div { (advice(operation, None)) } } }
+            td { @if app.may_change() { (restore_buttons(app, point)) } }
         }
     });
     html! {
-        p { "Its approvers are " (joined(&Vec::from_iter(&view.approvers), ", ")) "." }
-        @for request in &view.requests {
-            p .note { a href=(approvals::path(request.number)) { (request.by) " wants to " (request.action) } }
-        }
+        (approvals::waiting(&view.requests))
+        p { "Approvers: " (joined(&Vec::from_iter(&view.approvers), ", ")) "." }
+        @if !view.uncovered.is_empty() { p { (sentence(&format!("points lack {}, for want of backups", quoted(&view.uncovered)))) } }
         h2 { "Points to return to" }
-        (table(&["Point", "What came after it", "To restore it"], &Vec::from_iter(rows), "Nothing has needed a point in the last week."))
+        (table(&["Point", "What came after it", ""], &Vec::from_iter(rows), "Nothing has needed a point in the last week."))
         div .below { (action(&app.path("/protection/end"), "End protection", "End the protection? This needs an approver.", &[])) }
     }
+}
+
+/// The buttons of a point. The first is the smallest undo of what came after it.
+fn restore_buttons(app: &ApplicationPage, point: &ReturnPoint) -> Markup {
+    let (path, number) = (app.path("/protection/restore"), point.number.to_string());
+    let button = |label: &str, no_data: &str| {
+        let title = format!("{label} of point {number}?");
+        reviewed_action(
+            &path,
+            label,
+            &title,
+            &[("point", &number), ("no_data", no_data)],
+        )
+    };
+    html! {
+        @if point.is_setting || point.services.is_empty() { (button("Restore the settings", "true")) }
+        @if !point.services.is_empty() { (button("Restore the code, settings and data", "false")) }
+    }
+}
+
+#[derive(Deserialize)]
+struct RestoreForm {
+    point: u64,
+    no_data: bool,
+}
+
+async fn restore(
+    visitor: Visitor,
+    id: ApplicationId,
+    form: RestoreForm,
+) -> PageResult<FormResponse> {
+    let request = ReturnRequest {
+        point: form.point,
+        no_data: form.no_data,
+    };
+    redirect_to_job(&visitor.change(&RETURN, id, &request).await?)
 }
 
 #[derive(Deserialize)]
