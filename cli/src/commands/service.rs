@@ -15,6 +15,7 @@ mod list;
 mod moving;
 pub(crate) mod orders;
 mod recover;
+mod replace;
 mod restore;
 mod sets;
 mod standby;

@@ -473,6 +473,12 @@ pub struct RestoreRequest {
     /// Restore it as a copy with this name next to the live data, which stays as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,
+    /// Instead of a backup, restore the data of this time from the archive. The response then has only `job`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<Timestamp>,
+    /// `true`: instead of a backup, restore the present data of `of`. The response then has only `job`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clone: bool,
     /// `true`: start without data instead. Allowed only if the data is `missing`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub empty: bool,

@@ -28,6 +28,9 @@ pub struct JobStory {
     /// The warnings and the advice that `pm` added when the job had ended. Only developers get them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<PlanItem>,
+    /// The backup that a clone or a restore to a time has made first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<u64>,
     /// True if items were left out, because the story was too long.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_shortened: bool,

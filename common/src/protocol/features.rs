@@ -182,6 +182,7 @@ features! {
         RecentClusterBackups: "backups of the cluster after each change",
         TypedChanges: "the proposed approvers of a request, and the changed variables of a release",
         WholePoints: "points that own their definition, and returning to one in a job",
+        RestoreJobs: "cloning a service, and restoring it to a time, in one job",
     ],
 }
 

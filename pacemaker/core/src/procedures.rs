@@ -8,6 +8,7 @@
 //!
 //! To add one, write its record in `records::procedures`, its stages in a file here, and its line in `next_stage`.
 
+pub(crate) mod restoring;
 pub(crate) mod returning;
 
 use std::collections::BTreeSet;
@@ -38,6 +39,7 @@ impl Procedure {
     const fn is_exclusive(&self) -> bool {
         match &self.work {
             Work::Return(_) => true,
+            Work::Restore(_) => false,
         }
     }
 
@@ -130,6 +132,7 @@ impl Transition<'_> {
         let failure = procedure.failure.clone();
         let progress = match &mut procedure.work {
             Work::Return(work) => self.advance_return(job, work, failure),
+            Work::Restore(work) => self.advance_restore(job, work, failure),
         }?;
         procedure.failure = None;
         Ok(progress)
@@ -243,6 +246,11 @@ impl Transition<'_> {
 }
 
 impl State {
+    fn has_last_part_succeeded(&self, job: JobId) -> bool {
+        let last = self.job(job).and_then(|job| self.job(*job.parts.last()?));
+        last.is_some_and(|part| part.state == JobState::Succeeded)
+    }
+
     /// The parts that a procedure waits for; none for another job.
     pub(crate) fn awaited_parts(&self, job: JobId) -> Option<&BTreeSet<JobId>> {
         Some(&self.procedures.get(&job)?.awaited)

@@ -23,7 +23,7 @@ use futures_util::TryStreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{
     AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles,
-    OrderBackup, Outcome, PlanBackups, RecordTransfer, RenewServices, StartEmpty,
+    OrderBackup, Outcome, PlanBackups, RecordTransfer, RenewServices, RestoreData, StartEmpty,
 };
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::records::services::ServiceReference;
@@ -74,11 +74,15 @@ async fn restore(
     api: Arc<Api>,
     call: Call<(ApplicationId, ServiceName), NoQuery, RestoreRequest>,
 ) -> ApiResult<OrderAccepted> {
+    if call.body.to.is_some() || call.body.clone {
+        return restore_without_backup(&api, call).await;
+    }
     let RestoreRequest {
         backup,
         of,
         copy,
         empty,
+        ..
     } = call.body;
     let (application, service) = call.path;
     if empty {
@@ -123,6 +127,48 @@ async fn restore(
         }),
     };
     propose(&api, call.key, command).await
+}
+
+/// Begins the job that makes a backup of a time or of another service, and restores it.
+async fn restore_without_backup(
+    api: &Api,
+    call: Call<(ApplicationId, ServiceName), NoQuery, RestoreRequest>,
+) -> ApiResult<OrderAccepted> {
+    let ((application, service), body) = (call.path, call.body);
+    if body.backup.is_some() || body.empty || body.clone && body.to.is_some() {
+        let reason = "Give only one of `backup`, `to`, `clone` and `empty`.";
+        return Err(Failure::bad_request("service_invalid", reason));
+    }
+    body.of
+        .iter()
+        .try_for_each(|origin| may_use(api, &call.caller, origin))?;
+    let target = ServiceReference {
+        application,
+        service,
+    };
+    let source = body.of.map_or_else(
+        || target.clone(),
+        |Origin {
+             application,
+             service,
+         }| ServiceReference {
+            application,
+            service,
+        },
+    );
+    super::recovery::complete_archive(api, source.application, &source.service).await?;
+    let command = Command::RestoreData(RestoreData {
+        target,
+        source,
+        to: body.to,
+        copy: body.copy,
+    });
+    let started = job_started(&api.propose(call.key.once(command)).await?, Vec::new())?;
+    Ok(OrderAccepted {
+        order: 0,
+        at: None,
+        job: Some(started.job),
+    })
 }
 
 /// Refuses another application's service if the caller has no rights on it, as if the application did not exist.

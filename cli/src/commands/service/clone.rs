@@ -1,13 +1,12 @@
 //! `pm service clone`: backs up one application's service, and restores that into another application.
 
 use clap::Args;
-use common::api::backups::BackupReason;
+
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::choose;
 use super::orders::Service;
-use super::orders::make_temporary;
-use super::restore::{BackupRef, replace};
+use super::replace::{DataSource, Moment, replace};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
@@ -86,22 +85,10 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
         // The question is about the direction, so the answer names the application that loses its data.
         confirm::ask(&warning, &to, &action, &yes_command)?;
     }
-    let backup = make_temporary(
-        connection,
-        source.0.id,
-        &from_service.name,
-        BackupReason::Clone,
-    )
-    .await?;
-    let message = format!("Cloned `{}` of `{from}`", from_service.name);
-    replace(
-        connection,
-        &target,
-        BackupRef {
-            source: &source,
-            backup,
-        },
-        &message,
-    )
-    .await
+    let message = |_| format!("Cloned `{}` of `{from}`", from_service.name);
+    let source = DataSource {
+        service: &source,
+        moment: Moment::Present,
+    };
+    replace(connection, &target, source, message).await
 }

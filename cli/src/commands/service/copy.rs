@@ -2,12 +2,13 @@
 //! it live.
 
 use common::api::applications::{ApplicationView, ServiceView};
-use common::api::services::{BackupView, CopyView, RestoreRequest};
+use common::api::services::{BackupView, CopyView};
 use common::id::ServiceName;
 use serde_json::json;
 use service_tools::ClientTask;
 
-use super::orders::{RestoreTarget, Service, run_restore};
+use super::orders::Service;
+use super::replace::DataSource;
 use super::{ServiceTarget, run_client, run_client_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -16,29 +17,17 @@ use crate::terminal::suggestion::typed_application;
 /// Restores a backup as a copy.
 pub(super) async fn create(
     connection: &Connection,
-    (application, service): &Service,
-    backup: u64,
+    source: DataSource<'_>,
     name: &ServiceName,
 ) -> CommandResult {
+    let (application, service) = source.service;
     let action = format!(
         "restore a backup of `{}` as the copy `{name}`",
         service.name
     );
-    let request = RestoreRequest {
-        backup: Some(backup),
-        copy: Some(name.clone()),
-        ..RestoreRequest::default()
-    };
-    run_restore(
-        connection,
-        RestoreTarget {
-            application,
-            service: &service.name,
-        },
-        &request,
-        &action,
-    )
-    .await?;
+    let (backup, _) = source
+        .restore(connection, source.service, Some(name), &action)
+        .await?;
     let typed = typed_application(application);
     connection.print(&json!({ "backup": backup, "copy": name }), |_| {
         format!(

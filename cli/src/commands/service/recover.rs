@@ -14,24 +14,24 @@ use jiff::civil::{DateTime, Time};
 use super::orders::show_job;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
-use crate::terminal::output::{ago, local};
+use crate::terminal::output::local;
 
 /// The word for the latest time that can be recovered.
 const LATEST: &str = "latest";
 /// The time between two requests for the state of a recovery.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Makes a backup of the data that a service had at a time, and returns its number.
-pub(super) async fn run(
+/// Reads the time of `--to`, and refuses one that the archive of a service lacks.
+pub(super) async fn time(
     connection: &Connection,
     (application, service): &(ApplicationView, ServiceView),
     typed: &str,
-) -> CommandResult<u64> {
+) -> CommandResult<Timestamp> {
     let action = format!("recover a service of `{}`", application.name);
     let failed = |reason: String| CommandError::failed(&action, reason);
-    let names = (application.id, service.name.clone());
-    let fetch = async || connection.get(&ARCHIVE, names.clone(), &action).await;
-    let archive = fetch().await?;
+    let archive = connection
+        .get(&ARCHIVE, (application.id, service.name.clone()), &action)
+        .await?;
     let Some(last) = archive.windows.last() else {
         let error = failed(archive.unavailable.unwrap_or_default());
         return Err(error.next("restore a backup instead, without `--to`"));
@@ -44,39 +44,32 @@ pub(super) async fn run(
         let error = failed(format!("its archive does not contain {}", local(to)));
         return Err(error.next(format!("choose a time {}", describe(&archive.windows))));
     }
-    // Restoring lost data may need an approval, which covers only a repetition with the same backup.
-    let done = archive.recovery.filter(|recovery| recovery.to == to);
-    if let Some(number) = done.and_then(|recovery| recovery.backup)
-        && service.missing.is_some()
-        && service.backups.iter().any(|backup| backup.number == number)
-    {
-        return Ok(number);
-    }
+    Ok(to)
+}
+
+/// Makes a backup of the data that a service had at a time, and returns its number. This is for older clusters.
+pub(super) async fn make_backup(
+    connection: &Connection,
+    (application, service): &(ApplicationView, ServiceView),
+    to: Timestamp,
+) -> CommandResult<u64> {
+    let action = format!("recover a service of `{}`", application.name);
+    let failed = |reason: String| CommandError::failed(&action, reason);
+    let names = (application.id, service.name.clone());
+    let fetch = async || connection.get(&ARCHIVE, names.clone(), &action).await;
     let request = RecoverRequest { to };
     connection
         .change(&RECOVER, names.clone(), &request, &action)
         .await?;
-    let progress = &connection.progress;
-    progress.line(&format!(
-        "Recovering `{}` as it was at {} ({}).",
-        service.name,
-        local(to),
-        ago(to)
-    ));
     show_job(connection, fetch().await?.job, &action).await?;
     loop {
         let recovery = fetch().await?.recovery.filter(|recovery| recovery.to == to);
         let reason = "another recovery has started since: `pm service show` lists the backups";
         let recovery = recovery.ok_or_else(|| failed(reason.to_owned()))?;
         if let Some(reason) = recovery.failure {
-            progress.clear();
             return Err(failed(reason));
         }
         if let Some(number) = recovery.backup {
-            progress.clear();
-            progress.line(&format!(
-                "The recovered data is backup {number}, which is kept for a week."
-            ));
             return Ok(number);
         }
         host::delay(POLL_INTERVAL).await;

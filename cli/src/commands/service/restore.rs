@@ -6,21 +6,19 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use common::api::ProblemCode;
-use common::api::applications::ServiceView;
+
 use common::api::data_copies::DataCopy;
-use common::api::services::{BackupView, Origin, RestoreRequest};
+use common::api::services::{BackupView, RestoreRequest};
 use common::id::ServiceName;
 use serde_json::json;
 
-use super::orders::{
-    RestoreTarget, Service, describe_restore, describe_time, restored, run_restore,
-};
+use super::orders::{RestoreTarget, Service, describe_restore, restored, run_restore};
+use super::replace::{DataSource, Moment, replace, replaced};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
-use crate::terminal::output::ago;
+use crate::terminal::output::{ago, local};
 use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 /// Arguments of `pm service restore`.
@@ -82,48 +80,87 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
             return recover_lost(connection, arguments, &service).await;
         }
     }
-    let (source, backup) = choose_backup(connection, arguments, &action).await?;
+    let (service, choice) = choose_data(connection, arguments, &action).await?;
+    let source = DataSource {
+        service: &service,
+        moment: choice.moment,
+    };
     let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
     let target = match into {
-        None => source.clone(),
+        None => service.clone(),
         Some(name) => match connection.application_if_any(name.as_str()).await? {
-            Some(application) => choose(application, Some(&source.1.name), &action)?,
-            None => return copy::create(connection, &source, backup.number, name).await,
+            Some(application) => choose(application, Some(&service.1.name), &action)?,
+            None => return copy::create(connection, source, name).await,
         },
     };
     if !arguments.yes {
         let (name, application) = (&target.1.name, &target.0.name);
         let warning = format!(
-            "Backup {} of `{}` ({}, {}) will replace the current data of `{name}` of `{application}`.",
-            backup.number,
-            source.0.name,
-            backup.origin(),
-            ago(backup.data_time())
+            "{} will replace the current data of `{name}` of `{application}`.",
+            choice.description
         );
         let into = into.map(|into| format!(" --into {into}"));
         let command = format!(
-            "service restore {} {name} --backup {}{}",
-            source.0.name,
-            backup.number,
+            "service restore {} {name} {}{}",
+            service.0.name,
+            choice.moment.flag(),
             into.unwrap_or_default()
         );
-        let yes_command = command_with_yes(&command, &source.0.workspace);
+        let yes_command = command_with_yes(&command, &service.0.workspace);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
-    let restored = match &backup.copy {
-        Some(copy) => format!("Swapped the copy `{}`", copy.name),
-        None => format!("Restored backup {}", backup.number),
+    let message = |backup| match &choice.copy {
+        Some(copy) => format!("Swapped the copy `{copy}`"),
+        None => format!("Restored backup {backup}"),
     };
-    replace(
-        connection,
-        &target,
-        BackupRef {
-            source: &source,
-            backup: backup.number,
-        },
-        &restored,
-    )
-    .await
+    replace(connection, &target, source, message).await
+}
+
+/// The data that the arguments name.
+struct ChosenData {
+    moment: Moment,
+    /// The beginning of the question.
+    description: String,
+    /// The name of the copy that is made live.
+    copy: Option<ServiceName>,
+}
+
+async fn choose_data(
+    connection: &Connection,
+    arguments: &RestoreArguments,
+    action: &str,
+) -> CommandResult<(Service, ChosenData)> {
+    if let Some(typed) = &arguments.to {
+        let service = find(connection, &arguments.target, action).await?;
+        let to = recover::time(connection, &service, typed).await?;
+        let description = format!(
+            "The data that `{}` had at {} ({})",
+            service.0.name,
+            local(to),
+            ago(to)
+        );
+        return Ok((
+            service,
+            ChosenData {
+                moment: Moment::Time(to),
+                description,
+                copy: None,
+            },
+        ));
+    }
+    let (service, backup) = choose_backup(connection, arguments, action).await?;
+    let chosen = ChosenData {
+        moment: Moment::Backup(backup.number),
+        description: format!(
+            "Backup {} of `{}` ({}, {})",
+            backup.number,
+            service.0.name,
+            backup.origin(),
+            ago(backup.data_time())
+        ),
+        copy: backup.copy.map(|copy| copy.name),
+    };
+    Ok((service, chosen))
 }
 
 /// Restores lost data from the source that the cluster chooses.
@@ -188,10 +225,6 @@ async fn choose_backup(
         wanted = Some(upload::upload(connection, &service, file).await?);
         service = find(connection, target, action).await?;
     }
-    if let Some(time) = &arguments.to {
-        wanted = Some(recover::run(connection, &service, time).await?);
-        service = find(connection, target, action).await?;
-    }
     let mut backups = service.1.backups.iter();
     match backups
         .find(|backup| wanted.is_none_or(|wanted| backup.number == wanted))
@@ -204,73 +237,4 @@ async fn choose_backup(
             Err(CommandError::failed(action, "there is no such backup").next(next))
         }
     }
-}
-
-/// A backup of a service.
-#[derive(Clone, Copy)]
-pub(super) struct BackupRef<'a> {
-    pub(super) source: &'a Service,
-    pub(super) backup: u64,
-}
-
-/// Replaces the data of a service with a backup, which may be that of another one. `message` begins the message.
-pub(super) async fn replace(
-    connection: &Connection,
-    (application, service): &Service,
-    BackupRef {
-        source: (source, of),
-        backup,
-    }: BackupRef<'_>,
-    message: &str,
-) -> CommandResult {
-    let name = &service.name;
-    let action = format!("restore a service of `{}`", application.name);
-    let origin = Origin {
-        application: source.id,
-        service: of.name.clone(),
-    };
-    let request = RestoreRequest {
-        backup: Some(backup),
-        of: (source.id != application.id || of.name != *name).then_some(origin),
-        ..RestoreRequest::default()
-    };
-    let after = run_restore(
-        connection,
-        RestoreTarget {
-            application,
-            service: name,
-        },
-        &request,
-        &action,
-    )
-    .await
-    .map_err(|error| {
-        // `--file` and `--to` would make another backup, which the approval does not cover.
-        if error.code != ProblemCode::ApprovalRequired.as_str() {
-            return error;
-        }
-        error.next(format!(
-            "then name the data for `pm service restore` with `--backup {backup}`"
-        ))
-    })?;
-
-    let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
-    let result =
-        json!({ "backup": backup, "replaced": replaced, "at": restored(&after).map(|one| one.at) });
-    connection.print(&result, |_| {
-        let typed = typed_application(application);
-        let undo = replaced.map(|number| {
-            format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
-        });
-        format!("{message} into `{name}` of `{}`.{}{}", application.name, describe_time(&after), undo.unwrap_or_default())
-    })
-}
-
-/// The number of the most recently replaced data.
-fn replaced(service: &ServiceView) -> Option<u64> {
-    let replaced = service
-        .backups
-        .iter()
-        .find(|backup| backup.is_replaced_data());
-    replaced.map(|backup| backup.number)
 }

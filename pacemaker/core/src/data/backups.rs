@@ -297,6 +297,17 @@ impl State {
         of: &ServiceReference,
         number: Option<u64>,
     ) -> Result<Backup, Rejection> {
+        self.check_same_kind(application, service, of)?;
+        self.stored_backup(of.application, &of.service, number)
+    }
+
+    /// Refuses the data of a service of another kind.
+    pub(crate) fn check_same_kind(
+        &self,
+        application: &Application,
+        service: &ServiceName,
+        of: &ServiceReference,
+    ) -> Result<(), Rejection> {
         let other = self.find_application(of.application)?;
         let kinds = [
             self.kind_by_name(application, service),
@@ -309,7 +320,7 @@ impl State {
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
-        self.stored_backup(of.application, &of.service, number)
+        Ok(())
     }
 
     /// A backup that can be restored in another place than where it is.

@@ -119,7 +119,7 @@ impl State {
     }
 
     /// The newest backup of a service that was made for this reason.
-    pub(super) fn backup_for(
+    pub(crate) fn backup_for(
         &self,
         id: ApplicationId,
         service: &ServiceName,

@@ -149,7 +149,9 @@ impl ReturnToPoint {
 impl State {
     /// The point that an application is returning to, and whether that replaces data.
     pub(crate) fn return_of(&self, application: &Application) -> Option<(u64, bool)> {
-        let Work::Return(work) = &self.procedures.get(&application.procedure?)?.work;
+        let Work::Return(work) = &self.procedures.get(&application.procedure?)?.work else {
+            return None;
+        };
         Some((work.point, !work.sources.is_empty()))
     }
 
@@ -221,10 +223,10 @@ impl Transition<'_> {
                 self.define_as_point(id, work, Some(Stopped::All))?;
             }
             (ReturnStage::Defining | ReturnStage::DefiningStopped, None) => {
-                work.stage = ReturnStage::Recovering
+                work.stage = ReturnStage::Recovering;
             }
             (ReturnStage::Recovering, None) if work.sources.is_empty() => {
-                work.stage = ReturnStage::Restoring
+                work.stage = ReturnStage::Restoring;
             }
             (ReturnStage::Recovering, None) => self.restore_point(job, id, work)?,
             (ReturnStage::Restoring, None) => self.resume(job, id, work)?,

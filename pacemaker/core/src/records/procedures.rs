@@ -8,6 +8,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::definitions::Definition;
+use super::services::ServiceReference;
 
 /// A running job that consists of other jobs, its parts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,6 +25,7 @@ pub(crate) struct Procedure {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Work {
     Return(Box<Return>),
+    Restore(DataRestore),
 }
 
 /// The result of advancing a procedure that does not have to wait.
@@ -33,6 +35,25 @@ pub(crate) enum Progress {
     Continued,
     /// It has ended, with this failure if there is one.
     Ended(Option<JobFailure>),
+}
+
+/// A restore whose backup is made first. The fields are those of [`RestoreData`](crate::command::RestoreData).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct DataRestore {
+    pub(crate) target: ServiceReference,
+    pub(crate) source: ServiceReference,
+    pub(crate) to: Option<Timestamp>,
+    pub(crate) copy: Option<ServiceName>,
+    pub(crate) stage: RestoreStage,
+}
+
+/// The stages of such a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RestoreStage {
+    /// Other work on the source must end first.
+    Pending,
+    BackingUp,
+    Restoring,
 }
 
 /// The return of an application to a point.

@@ -61,7 +61,7 @@ impl LogCommand for CopyBackup {
 
 impl CopyBackup {
     /// A copy is opened like a service, so its name must be unique among both.
-    fn check_possible(&self, state: &State) -> Result<(), Rejection> {
+    pub(crate) fn check_possible(&self, state: &State) -> Result<(), Rejection> {
         let (name, service) = (&self.name, &self.service);
         let application = state.find_application(self.application)?;
         let kind = state.kind_by_name(application, service);
