@@ -9,6 +9,9 @@ use crate::id::{ApplicationId, InstanceId, JobId, VersionId, VersionNumber};
 use crate::instance::FailureFields;
 use crate::time::Timestamp;
 
+/// The application of a job that concerns the whole cluster. No application has this ID.
+pub const CLUSTER: ApplicationId = ApplicationId(0);
+
 /// The kind of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -33,7 +36,7 @@ pub enum JobKind {
     Backup,
     /// Restore the data of a service.
     Restore,
-    /// Move the data of a service to another node.
+    /// Move the data of a service to another node, or spread the instances evenly.
     Move,
 }
 
@@ -239,6 +242,8 @@ impl Job {
         };
         if self.kind == JobKind::Run {
             "its changes remain, and it is not run again automatically"
+        } else if self.application == CLUSTER {
+            "the instances that have moved stay where they are"
         } else if self.point.is_some() && has_started(StepName::Start) {
             "the point is restored, but the application has not started"
         } else if self.point.is_some() {
@@ -268,7 +273,7 @@ pub struct Job {
     pub id: JobId,
     /// The kind of job.
     pub kind: JobKind,
-    /// The application.
+    /// The application; 0 for a rebalancing.
     pub application: ApplicationId,
     /// The ID of the version.
     pub version: VersionId,

@@ -43,6 +43,7 @@ use crate::duties::crowded_disks::CrowdedDisks;
 use crate::duties::expiries::Expiries;
 use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
+use crate::duties::rebalancing::RebalanceDuty;
 use crate::duties::repositories::{
     AbandonedPreviews, OutdatedPreviews, Repositories, RepositoryWatches,
 };
@@ -281,6 +282,11 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     duties.start(outage_monitor);
     let spreading = SpreadDuty::new(proposer, &api.leader, &api.replica);
     duties.start(spreading);
+    duties.start(RebalanceDuty {
+        proposer: proposer.clone(),
+        leader: api.leader.clone(),
+        replica: Arc::clone(&api.replica),
+    });
     duties.start(CrowdedDisks::new(proposer, &api.members, &api.replica));
     duties.start(AlertMonitor {
         proposer: proposer.clone(),

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use common::api::jobs::{ABORT, LIST};
 use common::api::{ApplicationView, JobFilter, JobStarted, JobView};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
-use common::job::{Job, JobKind, JobState};
+use common::job::{CLUSTER, Job, JobKind, JobState};
 use host::printable;
 use serde::Serialize;
 
@@ -206,7 +206,14 @@ fn row(named: &NamedJob<'_, Job>) -> Vec<String> {
     vec![
         job.id.to_string(),
         variant_name(&job.kind),
-        named.application_name.unwrap_or("(deleted)").to_owned(),
+        named
+            .application_name
+            .unwrap_or(if job.application == CLUSTER {
+                "(all)"
+            } else {
+                "(deleted)"
+            })
+            .to_owned(),
         format!("r{}", named.release),
         variant_name(&job.state),
         ago(job.created),
@@ -230,7 +237,13 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         job.id,
         variant_name(&job.kind),
         job.version_number,
-        named.application_name.unwrap_or("a deleted application"),
+        named
+            .application_name
+            .unwrap_or(if job.application == CLUSTER {
+                "the cluster"
+            } else {
+                "a deleted application"
+            }),
         variant_name(&job.state),
         job.created,
         duration(job),
@@ -241,7 +254,17 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         .plan
         .iter()
         .map(|item| printable(&item.labeled()));
-    let lines: Vec<String> = plan.chain(describe(&view.story.comparison)).collect();
+    let findings = view
+        .story
+        .findings
+        .iter()
+        .map(|item| printable(&item.labeled()));
+    let parts = job.parts.iter().map(|part| format!("part: job {part}"));
+    let lines: Vec<String> = plan
+        .chain(describe(&view.story.comparison))
+        .chain(findings)
+        .chain(parts)
+        .collect();
     if !lines.is_empty() {
         text = text + &lines.join("\n") + "\n\n";
     }
@@ -252,7 +275,7 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
     if let Some(failure) = &job.failure {
         text.push_str(&format!(
             "\nfailed at {} ({}): {}\n",
-            variant_name(&failure.step),
+            failure.step.label(),
             failure.code,
             printable(&failure.message)
         ));

@@ -165,6 +165,8 @@ struct StepsShown {
     current_step: Option<StepName>,
     /// The number of printed findings.
     findings: usize,
+    /// The number of printed moves.
+    moved: usize,
 }
 
 impl StepsShown {
@@ -180,6 +182,13 @@ impl StepsShown {
                 self.ended.push(step.name);
                 progress.line(&step_line(step));
             }
+        }
+        for moved in view.story.moved.iter().skip(self.moved) {
+            self.moved += 1;
+            progress.line(&format!(
+                "Moved instance {} of `{}` from node {} to node {}.",
+                moved.instance, moved.name, moved.from, moved.to
+            ));
         }
         if view.job.state.is_final() {
             closing_lines(&view.job).for_each(|line| progress.line(&line));

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Endpoint, Json, NoQuery};
+use super::{Endpoint, JobStarted, Json, NoQuery};
 use crate::id::{
     ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, WorkspaceStub,
 };
@@ -24,6 +24,15 @@ pub const START: Endpoint<(), NoQuery, Json<InstanceMoveRequest>, ()> = Endpoint
     "Replace an instance by one on another node",
 )
 .answers(204)
+.role(UserRole::Operator);
+
+/// Spread the instances evenly, in a job.
+pub const REBALANCE: Endpoint<(), NoQuery, (), Json<JobStarted>> = Endpoint::post(
+    "/v1/cluster/rebalancing",
+    "spread the instances",
+    "Spread the instances evenly, one move at a time",
+)
+.answers(202)
 .role(UserRole::Operator);
 
 /// Show what would happen if a node were lost now.

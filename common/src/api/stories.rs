@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::comparison::Difference;
+use super::moves::InstanceMove;
 use crate::plan::{PlanItem, PlanItemKind};
 
 /// The most bytes in the story of a job, which every pacemaker stores. That is about 120 lines.
@@ -31,6 +32,9 @@ pub struct JobStory {
     /// The backup that a clone or a restore to a time has made first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<u64>,
+    /// The moves that a rebalancing has completed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moved: Vec<InstanceMove>,
     /// True if items were left out, because the story was too long.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_shortened: bool,

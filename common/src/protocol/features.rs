@@ -183,6 +183,7 @@ features! {
         TypedChanges: "the proposed approvers of a request, and the changed variables of a release",
         WholePoints: "points that own their definition, and returning to one in a job",
         RestoreJobs: "cloning a service, and restoring it to a time, in one job",
+        Rebalancing: "rebalancing in a job",
     ],
 }
 

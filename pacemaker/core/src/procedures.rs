@@ -8,6 +8,7 @@
 //!
 //! To add one, write its record in `records::procedures`, its stages in a file here, and its line in `next_stage`.
 
+pub(crate) mod rebalancing;
 pub(crate) mod restoring;
 pub(crate) mod returning;
 
@@ -39,7 +40,7 @@ impl Procedure {
     const fn is_exclusive(&self) -> bool {
         match &self.work {
             Work::Return(_) => true,
-            Work::Restore(_) => false,
+            Work::Restore(_) | Work::Rebalance(_) => false,
         }
     }
 
@@ -133,6 +134,7 @@ impl Transition<'_> {
         let progress = match &mut procedure.work {
             Work::Return(work) => self.advance_return(job, work, failure),
             Work::Restore(work) => self.advance_restore(job, work, failure),
+            Work::Rebalance(work) => self.advance_rebalancing(job, work, failure),
         }?;
         procedure.failure = None;
         Ok(progress)
@@ -206,7 +208,9 @@ impl Transition<'_> {
 
     fn end_procedure(&mut self, job: JobId, procedure: &Procedure, failure: Option<JobFailure>) {
         let now = self.now();
-        self.touch_job(job);
+        if procedure.is_exclusive() {
+            self.touch_job(job);
+        }
         let Some(record) = self.job(job).filter(|record| !record.job.state.is_final()) else {
             return;
         };

@@ -3,19 +3,27 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::api::NoQuery;
-use common::api::moves::{InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, START};
+use common::api::moves::{
+    InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, REBALANCE, START,
+};
+use common::api::{JobStarted, NoQuery};
 use common::id::NodeId;
-use pacemaker_core::command::{Command, MoveInstance};
+use pacemaker_core::command::{Command, MoveInstance, Rebalance};
 use pacemaker_core::node_reports::NodeReports;
 
 use crate::http::Api;
+use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&PLAN, plan), typed(&START, start), typed(&LOSS, loss)]
+    vec![
+        typed(&PLAN, plan),
+        typed(&START, start),
+        typed(&REBALANCE, rebalance),
+        typed(&LOSS, loss),
+    ]
 }
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
@@ -27,6 +35,13 @@ async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> A
     let InstanceMoveRequest { instance, to } = call.body;
     let command = Command::MoveInstance(MoveInstance { instance, to });
     api.propose(call.key.once(command)).await.map(drop)
+}
+
+async fn rebalance(api: Arc<Api>, call: Call) -> ApiResult<JobStarted> {
+    let reports = node_reports(&api).await?;
+    let moves = api.read(|state| state.rebalancing(&reports)).len();
+    let command = Command::Rebalance(Rebalance { moves });
+    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
 async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {

@@ -9,7 +9,7 @@ use axum::routing::get;
 use common::api::jobs::ABORT;
 use common::api::{ApplicationView, NoQuery};
 use common::id::JobId;
-use common::job::{Job, JobFailure, JobKind, JobState, Step, StepName};
+use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, Step, StepName};
 use http::HeaderMap;
 use maud::{Markup, html};
 
@@ -161,6 +161,7 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
         JobKind::Run => "One-off command".to_owned(),
         JobKind::Backup => "Backup".to_owned(),
         JobKind::Restore => "Restore".to_owned(),
+        JobKind::Move if job.application == CLUSTER => "Rebalancing".to_owned(),
         JobKind::Move => "Move of data".to_owned(),
     }
 }

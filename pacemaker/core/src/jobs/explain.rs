@@ -3,7 +3,7 @@
 use common::api::Explanation;
 use common::id::{Generation, InstanceId, JobId};
 use common::instance::InstanceState;
-use common::job::{Job, JobFailure, JobKind, JobState, StepName};
+use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, StepName};
 use common::time::Timestamp;
 
 use super::steps::StepContext;
@@ -38,12 +38,7 @@ impl State {
             lines.extend(self.waits_of_job(record, reports));
         }
         Some(Explanation {
-            subject: format!(
-                "job {} ({} of release {} of {name})",
-                job.id,
-                describe_kind(job.kind),
-                job.version_number
-            ),
+            subject: describe_job(job, &format!(" of {name}")),
             summary: self.job_sentence(record),
             lines,
         })
@@ -89,12 +84,7 @@ impl State {
 
     pub(crate) fn job_sentence(&self, record: &JobRecord) -> String {
         let job = &record.job;
-        let subject = format!(
-            "job {} ({} of release {})",
-            job.id,
-            describe_kind(job.kind),
-            job.version_number
-        );
+        let subject = describe_job(job, "");
         match (job.state, record.step(), &job.failure) {
             (JobState::Failed, _, Some(failure)) => {
                 format!("{subject} failed at the step `{}`", failure.step.label())
@@ -123,6 +113,17 @@ impl State {
                 ]
             });
             return lines.flatten().flatten().collect();
+        } else if let Some((_, work)) = self
+            .rebalancing_job()
+            .filter(|(job, _)| *job == record.job.id)
+        {
+            let moving = work.moving.iter().map(|moving| {
+                format!(
+                    "instance {0} is moving to node {1}: `pm why instance:{0}` says more",
+                    moving.instance, moving.to
+                )
+            });
+            return moving.collect();
         } else if record.job.kind == JobKind::Restore {
             return vec![
                 "other work on its data, and the requests to its other releases, must end first"
@@ -197,6 +198,20 @@ impl State {
             })
             .collect()
     }
+}
+
+/// The number and the kind of a job. `owner` follows the kind, unless the job concerns the cluster.
+fn describe_job(job: &Job, owner: &str) -> String {
+    let kind = match job.point {
+        _ if job.application == CLUSTER => "rebalancing".to_owned(),
+        Some(point) => format!("return to point {point}{owner}"),
+        None => format!(
+            "{} of release {}{owner}",
+            describe_kind(job.kind),
+            job.version_number
+        ),
+    };
+    format!("job {} ({kind})", job.id)
 }
 
 fn describe_kind(kind: JobKind) -> &'static str {

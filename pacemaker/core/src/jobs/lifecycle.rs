@@ -1,12 +1,12 @@
 //! How a job begins and ends, and how many are kept.
 
 use common::api::VersionState;
-use common::id::{ApplicationId, JobId, VersionNumber};
-use common::job::{Job, JobFailure, JobKind, JobState, Step, StepName};
+use common::id::{ApplicationId, JobId, VersionId, VersionNumber};
+use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, Step, StepName};
 use common::protocol::Feature;
 
 use crate::limits::{JOBS_MAX, JOBS_PER_APPLICATION_MAX};
-use crate::records::applications::{Application, VersionTarget};
+use crate::records::applications::{Application, VersionGoal, VersionTarget};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::Outcome;
 use crate::state::State;
@@ -42,7 +42,13 @@ impl Transition<'_> {
         let id = JobId(*counter);
         let index = self.index();
         let by = self.by.clone();
-        let Some(version) = self.version(target.application, target.version) else {
+        let version = if target.application == CLUSTER {
+            Some((VersionId(0), VersionGoal::Absent, VersionState::New))
+        } else {
+            let version = self.version(target.application, target.version);
+            version.map(|version| (version.id, version.goal, version.state))
+        };
+        let Some((version, goal_before, state_before)) = version else {
             return Outcome::Done;
         };
         let record = JobRecord {
@@ -50,7 +56,7 @@ impl Transition<'_> {
                 id,
                 kind,
                 application: target.application,
-                version: version.id,
+                version,
                 version_number: target.version,
                 state: JobState::Running,
                 steps: steps.iter().copied().map(waiting_step).collect(),
@@ -63,8 +69,8 @@ impl Transition<'_> {
                 point: None,
             },
             generation: index,
-            goal_before: version.goal,
-            state_before: version.state,
+            goal_before,
+            state_before,
             builder: None,
             run: None,
             undo: None,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::api::moves::InstanceMove;
 use common::id::{JobId, ServiceName};
 use common::job::JobFailure;
 use common::time::Timestamp;
@@ -26,6 +27,7 @@ pub(crate) struct Procedure {
 pub(crate) enum Work {
     Return(Box<Return>),
     Restore(DataRestore),
+    Rebalance(Rebalancing),
 }
 
 /// The result of advancing a procedure that does not have to wait.
@@ -35,6 +37,14 @@ pub(crate) enum Progress {
     Continued,
     /// It has ended, with this failure if there is one.
     Ended(Option<JobFailure>),
+}
+
+/// The spreading of all instances.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Rebalancing {
+    /// The moves that it may still begin.
+    pub(crate) left: usize,
+    pub(crate) moving: Option<InstanceMove>,
 }
 
 /// A restore whose backup is made first. The fields are those of [`RestoreData`](crate::command::RestoreData).

@@ -43,7 +43,12 @@ impl State {
     /// The scope of a job.
     #[must_use]
     pub fn job_scope(&self, job: JobId) -> Option<Scope> {
-        Some(Scope::Application(self.jobs.get(&job)?.job.application))
+        let id = self.jobs.get(&job)?.job.application;
+        Some(if id == common::job::CLUSTER {
+            Scope::Cluster
+        } else {
+            Scope::Application(id)
+        })
     }
 
     /// The scope of an instance, including a removed one that has left a log.

@@ -66,7 +66,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         git [RECEIVE]
         imports [ABANDON]
         jobs [ABORT SET_FINDINGS]
-        moves [START]
+        moves [START REBALANCE]
         nodes [DRAIN UNDRAIN]
         notifications [TEST HEARTBEAT SET_HEARTBEAT]
         offers [CHECK]

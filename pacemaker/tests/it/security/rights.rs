@@ -182,6 +182,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", common::api::disks::USAGE.path, User(Viewer)),
     ("get", common::api::moves::PLAN.path, User(Viewer)),
     ("post", common::api::moves::START.path, User(Operator)),
+    ("post", common::api::moves::REBALANCE.path, User(Operator)),
     ("get", common::api::moves::LOSS.path, User(Viewer)),
     ("get", notifications::LIST.path, Anywhere(Viewer)),
     ("post", notifications::ADD.path, Anywhere(Viewer)),

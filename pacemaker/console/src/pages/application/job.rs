@@ -7,7 +7,7 @@ use common::api::jobs::{self, JobView};
 use common::api::settings::{LIST, SettingFilter};
 use common::api::{JobFilter, NoQuery, WatchQuery};
 use common::id::JobId;
-use common::job::{Job, JobFailure, JobKind, JobState, StepName};
+use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, StepName};
 use common::plan::{PlanItem, PlanItemKind};
 use http::StatusCode;
 use maud::{Markup, html};
@@ -63,7 +63,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
         }
         None => (
             Page::new(Section::Applications, &title)
-                .live("head", html! { div .head { h1 { "Deleted application" } } }),
+                .live("head", html! { div .head { h1 { @if job.application == CLUSTER { "Cluster" } @else { "Deleted application" } } } }),
             EMPTY,
         ),
     };
