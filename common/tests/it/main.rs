@@ -8,6 +8,8 @@ mod cron_reference;
 #[cfg(test)]
 mod cron_slots;
 #[cfg(test)]
+mod diagnosis;
+#[cfg(test)]
 mod generators;
 #[cfg(test)]
 mod keep;

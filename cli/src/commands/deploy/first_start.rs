@@ -4,10 +4,10 @@
 use common::api::applications::RESTART;
 use common::api::definitions::{SET, SetRequest};
 use common::api::{ApplicationView, JobView};
+use common::diagnosis::{self, Failed};
 use common::id::ApplicationName;
 use common::job::JobFailure;
 use pacemaker_client::LogPosition;
-use project::Failed;
 
 use super::needs;
 use crate::connection::Connection;
@@ -86,7 +86,7 @@ fn own_port(failure: &JobFailure) -> Option<u16> {
     };
     let port = fields
         .other_port
-        .or_else(|| project::fixed_port(&failure.output_tail));
+        .or_else(|| diagnosis::fixed_port(&failure.output_tail));
     port.or_else(|| fields.is_on_loopback.then_some(ANY_PORT))
 }
 
@@ -104,7 +104,7 @@ pub(super) async fn explain(
     };
     // An application that has run would no longer see its volumes.
     if view.as_ref().is_some_and(|view| view.current.is_none())
-        && project::lacks_base_image(&output)
+        && diagnosis::lacks_base_image(&output)
     {
         let advice = "the Dockerfile's base image could not be fetched: deploy again when its registry responds. For a project without a manifest, `pm deploy --translate` needs no image";
         return (error.next(advice), Some(advice.to_owned()));
@@ -124,7 +124,7 @@ pub(super) async fn explain(
 
 pub(super) fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
     let services: Vec<String> = needs::services(view).map(|(plugin, _)| plugin).collect();
-    project::diagnose(&Failed {
+    diagnosis::diagnose(&Failed {
         application: &typed_application(view),
         services: &services,
         output,

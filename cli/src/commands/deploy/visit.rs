@@ -104,7 +104,7 @@ async fn check_page(
     } else if let Some(advice) = advice(connection, name, (status, &text)).await {
         warnings.push(format!("{first} responds with {status}: {advice}"));
     }
-    if project::is_debug_page(&text) {
+    if common::diagnosis::is_debug_page(&text) {
         warnings.push(debug_warning(first.as_str()));
     }
     warnings
@@ -115,7 +115,7 @@ pub(super) async fn check_debug_mode(urls: &[String]) -> Option<String> {
     let visitor = Visitor::new(urls, TIMEOUT)?;
     let first = visitor.own.first()?;
     let landing = visitor.open(first.join("no-such-page").ok()?).await?;
-    matches!(landing, Landing::Page { text, .. } if project::is_debug_page(&text))
+    matches!(landing, Landing::Page { text, .. } if common::diagnosis::is_debug_page(&text))
         .then(|| debug_warning(first.as_str()))
 }
 
@@ -221,7 +221,7 @@ impl Visitor {
 
     /// A warning that names the style sheets and scripts of a page that visitors do not get.
     async fn missing_files(&self, page: &Url, text: &str) -> Option<String> {
-        let links = project::page_links(text);
+        let links = common::diagnosis::page_links(text);
         let base = links
             .base
             .and_then(|base| page.join(&base).ok())

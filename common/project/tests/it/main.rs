@@ -7,7 +7,6 @@ mod containers;
 #[cfg(test)]
 mod databases;
 #[cfg(test)]
-mod diagnosis;
 #[cfg(test)]
 mod keep;
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! The build, the program, and the files that the first page needs.
 
-use project::page_links;
-
 use super::{assert_has, check, django, first_plan, plan_for};
 
 const BUILT_SERVER: &str = "`web` runs the server that the build has made";
@@ -118,18 +116,6 @@ fn gradle_builds_the_project_that_has_the_program() {
     ];
 
     check(&files, &["app:installDist", "app/build/install/", "!javac"]);
-}
-
-#[test]
-fn page_needs_its_style_sheets_and_scripts() {
-    let links = page_links(
-        r#"<BASE href=/shop/><link href='a.css?v=1&amp;w=2' rel="stylesheet"><link rel=icon href=icon.png>
-        <!-- <script src="old.js"></script> --><script>write('<link rel=stylesheet href=late.css>')</script>
-        <SCRIPT data-src="lazy.js" SRC = b.js></SCRIPT><link rel=modulepreload href=b.js>"#,
-    );
-
-    assert_eq!(links.base.as_deref(), Some("/shop/"));
-    assert_eq!(links.files, ["a.css?v=1&w=2", "b.js"]);
 }
 
 #[test]

@@ -1,19 +1,21 @@
 //! Regular expressions that are compiled once.
 
-use regex::Regex;
+pub use regex::Regex;
 
 /// A `&'static Regex` for a constant expression.
-macro_rules! pattern {
+#[macro_export]
+macro_rules! compiled_pattern {
     ($expression:expr) => {{
-        static COMPILED: std::sync::LazyLock<regex::Regex> =
+        static COMPILED: std::sync::LazyLock<$crate::pattern::Regex> =
             std::sync::LazyLock::new(|| $crate::pattern::compile($expression));
         &*COMPILED
     }};
 }
-pub(crate) use pattern;
+pub use compiled_pattern as pattern;
 
 /// Compiles an expression of ours. Its classes are those of ASCII, because Unicode's are slow to compile and to match.
-pub(crate) fn compile(expression: &str) -> Regex {
+#[must_use]
+pub fn compile(expression: &str) -> Regex {
     let ascii = expression
         .replace(r"\w", "[[:word:]]")
         .replace(r"\d", "[0-9]")
@@ -22,7 +24,8 @@ pub(crate) fn compile(expression: &str) -> Regex {
 }
 
 /// The text of the first group that took part in the first match.
-pub(crate) fn capture<'a>(pattern: &Regex, text: &'a str) -> Option<&'a str> {
+#[must_use]
+pub fn capture<'a>(pattern: &Regex, text: &'a str) -> Option<&'a str> {
     let groups = pattern.captures(text)?;
     Some(groups.iter().skip(1).flatten().next()?.as_str())
 }

@@ -1,6 +1,6 @@
 //! The advice for the output of a failed start.
 
-use project::{Failed, diagnose, fixed_port};
+use common::diagnosis::{Failed, diagnose, fixed_port, page_links};
 
 fn advice(output: &str, services: &[&str]) -> Option<String> {
     let services: Vec<String> = services
@@ -110,4 +110,16 @@ fn only_a_port_that_the_program_wants_is_fixed() {
         Some(3000)
     );
     assert_eq!(fixed_port("connect ECONNREFUSED 127.0.0.1:5432"), None);
+}
+
+#[test]
+fn page_needs_its_style_sheets_and_scripts() {
+    let links = page_links(
+        r#"<BASE href=/shop/><link href='a.css?v=1&amp;w=2' rel="stylesheet"><link rel=icon href=icon.png>
+        <!-- <script src="old.js"></script> --><script>write('<link rel=stylesheet href=late.css>')</script>
+        <SCRIPT data-src="lazy.js" SRC = b.js></SCRIPT><link rel=modulepreload href=b.js>"#,
+    );
+
+    assert_eq!(links.base.as_deref(), Some("/shop/"));
+    assert_eq!(links.files, ["a.css?v=1&w=2", "b.js"]);
 }

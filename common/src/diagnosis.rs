@@ -2,8 +2,11 @@
 //!
 //! A pattern must leave no doubt: no advice is better than wrong advice.
 
-use common::credentials::default_variables;
-use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
+mod page;
+
+pub use self::page::{PageLinks, page_links};
+use crate::credentials::default_variables;
+use crate::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 
 use crate::pattern::{capture, pattern};
 
