@@ -74,6 +74,8 @@ mod watch;
 mod why;
 mod workspaces;
 
+pub(crate) use self::keep::keep_command;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -42,6 +42,7 @@ mod crash_point;
 mod data;
 mod duties;
 mod error;
+mod first_start;
 mod hook;
 mod http;
 mod leader;

@@ -51,6 +51,7 @@ use crate::duties::runner::Duties;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
 use crate::error::Error;
+use crate::first_start::FirstStarts;
 use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::leader::LeaderLoop;
 use crate::monitoring::metrics::Metrics;
@@ -231,7 +232,7 @@ async fn start_with(
 }
 
 /// Starts the loops of the leader's duties, and the copying of logs, which every pacemaker does.
-fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
+fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToken) {
     let (proposer, context) = (&api.proposer, &api.context);
     let logs = api.instance_logs.clone();
     tasks.spawn(boxed(logs.copy(proposer.clone(), stop.clone())));
@@ -254,6 +255,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Api, stop: &CancellationToken) {
     let services = ServiceDuty::new(proposer, context.clone(), &api.job_logs);
     duties.start(services);
 
+    duties.start(FirstStarts(Arc::clone(api)));
     duties.start(api.image_updates.clone());
     duties.start(api.meter());
     duties.start(Expiries {

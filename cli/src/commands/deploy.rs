@@ -2,9 +2,8 @@
 //!
 //! To read how it works, read [`Deployment::deploy_planned`]. Pushes, recipes and `pm dev` make a [`Deployment`] too.
 
+mod advice;
 mod arguments;
-mod first_data;
-mod first_start;
 mod image;
 mod job;
 mod needs;
@@ -18,7 +17,6 @@ mod settings;
 mod source;
 mod start;
 mod versions;
-mod visit;
 
 use std::path::PathBuf;
 
@@ -143,11 +141,6 @@ impl Deployment {
         manifest: Manifest,
     ) -> CommandResult<DeployOutput> {
         let plan = Plan::make(connection, self, manifest).await?;
-        if plan.is_observed()
-            && let Some(before) = &plan.before
-        {
-            first_data::keep_missed(connection, plan.application(), before).await?;
-        }
         let package = Package::pack(
             connection,
             &self.arguments.directory,
@@ -155,52 +148,27 @@ impl Deployment {
             &plan.action,
         )
         .await?;
-        let mut deployed = self.start_and_follow(connection, &plan, &package).await;
-        // The release commands have created databases. Keep those paths, and run the deployment again.
-        if let Err(error) = &deployed
-            && let Some(failure) = &error.failure
-            && !failure.fields.new_databases.is_empty()
-            && plan.needs_to_observe().is_some()
-        {
-            let request = first_data::request_for(failure.fields.new_databases.clone());
-            first_data::keep_paths(connection, plan.application(), request).await?;
-            deployed = self.start_and_follow(connection, &plan, &package).await;
-        }
-        Ok(DeployOutput {
-            notices: plan.manifest.checked.notices.clone(),
-            package_notices: package.notices.clone(),
-            ..deployed?
-        })
-    }
-
-    async fn start_and_follow(
-        &self,
-        connection: &Connection,
-        plan: &Plan,
-        package: &Package,
-    ) -> CommandResult<DeployOutput> {
         let start = Start {
             connection,
             deployment: self,
-            plan,
-            package,
+            plan: &plan,
+            package: &package,
         };
         let started = start
-            .confirm_and_send(plan.request(connection, self, package))
+            .confirm_and_send(plan.request(connection, self, &package))
             .await?;
         let started = StartedDeployment {
             application: plan.application(),
             started: &started,
             before: plan.before.as_ref(),
-            is_recognized: plan.manifest.is_recognized(),
-            is_visited: plan.manifest.is_recognized()
-                || plan.has_current_plan()
-                || self.label.is_some(),
-            needs: plan.needs_to_observe(),
         };
-        started
-            .follow(connection, &self.arguments, &plan.action)
-            .await
+        Ok(DeployOutput {
+            notices: plan.manifest.checked.notices.clone(),
+            package_notices: package.notices.clone(),
+            ..started
+                .follow(connection, &self.arguments, &plan.action)
+                .await?
+        })
     }
 
     /// The result if the current version already is the commit to deploy.

@@ -13,9 +13,9 @@ use common::text::typed;
 use host::printable;
 use serde_json::json;
 
+use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
-use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::suggestion::typed_application;
 
@@ -62,25 +62,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
 }
 
 /// Changes the kept paths, and waits for the release that carries their files over.
-pub(crate) async fn change(
+async fn change(
     connection: &Connection,
     name: &ApplicationName,
     view: &ApplicationView,
     request: KeepRequest,
 ) -> CommandResult {
     let action = format!("change the kept paths of `{}`", view.name);
-    let send = async || {
-        if request.instead_of.is_empty() {
-            return connection.change(&CHANGE, view.id, &request, &action).await;
-        }
-        // The comparison would warn about paths that the node has found empty.
-        let key = idempotency_key()?;
-        let response = connection
-            .client
-            .change(&CHANGE, view.id, &request, Some(&key))
-            .await;
-        response.map_err(connection.failed(&*action))
-    };
+    let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
     let changed = when_idle(connection, name, send).await?;
     if let Some(started) = changed.job.as_ref().filter(|one| !one.notices.is_empty()) {
         print_suggestions(connection, &started.notices);

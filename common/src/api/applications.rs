@@ -1,6 +1,6 @@
 //! Applications and their versions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -233,6 +233,50 @@ pub struct ProjectFacts {
     pub imports: Vec<SettingChange>,
     /// The directories that fill a volume once. The comparison warns if they change.
     pub seeds: Seeds,
+    /// If given, the job visits the first page. A manifest that `pm init` wrote is observed without it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observation: Option<Observation>,
+}
+
+/// The facts of a project by which a deployment judges its start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Observation {
+    /// True if no user has written the manifest, so that a first start may correct its port.
+    pub is_concluded: bool,
+    /// True if the project has templates for pages, so that it should have a first one.
+    pub has_pages: bool,
+    /// False if a first start need not wait for a new SQLite database.
+    pub may_create_database: bool,
+    /// The kept paths that only patterns in the code suggest, without a slash at their ends.
+    pub guessed_paths: BTreeSet<String>,
+}
+
+impl Default for Observation {
+    fn default() -> Self {
+        Self {
+            is_concluded: false,
+            has_pages: false,
+            may_create_database: true,
+            guessed_paths: BTreeSet::new(),
+        }
+    }
+}
+
+impl ApplicationView {
+    /// The plugin and the name of each service that it uses. A managed server counts as the shared one of its kind.
+    pub fn used_services(&self) -> impl DoubleEndedIterator<Item = (String, String)> {
+        let used = self
+            .services
+            .iter()
+            .filter(|service| service.is_used || self.current.is_none());
+        used.map(|service| {
+            let plugin = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
+            let plugin =
+                crate::manifest::service::server(plugin).map_or(plugin, |server| server.shared);
+            (plugin.to_owned(), service.name.to_string())
+        })
+    }
 }
 
 /// A database that the files of a project name.

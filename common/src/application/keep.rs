@@ -6,7 +6,7 @@
 //! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
 //! wrote to it, and then `heart/src/instances/keep.rs`, which carries their files over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use derive_more::{Display, Into};
@@ -19,6 +19,7 @@ use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::id::{InstanceId, PluginName, ServiceName};
 use crate::protocol::Feature;
 use crate::secret::Hidden;
+use crate::suggestions::{CURRENT_PLAN, PLAN};
 
 /// The usual extensions of SQLite databases.
 pub const SQLITE_EXTENSIONS: [&str; 3] = [".sqlite3", ".sqlite", ".db"];
@@ -252,7 +253,53 @@ pub fn describe(paths: &[KeptPath]) -> String {
     items.join(", ")
 }
 
+/// The notice about paths that are kept because a node has found data there.
+#[must_use]
+pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
+    let paths = describe(paths);
+    if instead_of.is_empty() {
+        format!("keeping {paths}, where the application stores data")
+    } else {
+        format!(
+            "keeping {paths}, which the application has created, instead of {}",
+            describe(instead_of)
+        )
+    }
+}
+
 impl VersionSpec {
+    /// True if its manifest was concluded with today's rules, by `pm deploy` or by `pm init`.
+    #[must_use]
+    pub fn has_current_plan(&self) -> bool {
+        let mut types = self.instance_types.iter();
+        types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN))
+    }
+
+    /// Reads a path of `pm keep`. If only some types have images, the absolute paths are theirs.
+    ///
+    /// # Errors
+    /// If it cannot be kept.
+    pub fn parse_kept_path(&self, text: &str) -> Result<KeptPath, KeepError> {
+        let images = self.images().count();
+        if images == self.instance_types.len() || images > 0 && text.starts_with('/') {
+            KeptPath::in_image(text)
+        } else {
+            KeptPath::parse(text, self.home.as_deref().unwrap_or(HOME))
+        }
+    }
+
+    /// The paths that a node has found, without those that are already kept, or cannot be.
+    #[must_use]
+    pub fn unkept_among(&self, found: &BTreeSet<String>) -> Vec<KeptPath> {
+        let paths = found.iter().filter_map(|text| {
+            let in_image = text
+                .starts_with('/')
+                .then(|| KeptPath::found_in_image(text));
+            in_image.unwrap_or_else(|| self.parse_kept_path(text)).ok()
+        });
+        paths.filter(|path| !path.is_in(&self.keep)).collect()
+    }
+
     /// True if a kept path or a volume covers the `path` of some [`UnkeptFiles`].
     #[must_use]
     pub fn persists(&self, written: &str) -> bool {

@@ -184,6 +184,7 @@ features! {
         WholePoints: "points that own their definition, and returning to one in a job",
         RestoreJobs: "cloning a service, and restoring it to a time, in one job",
         Rebalancing: "rebalancing in a job",
+        FirstStarts: "deployments that correct and observe a first start",
     ],
 }
 

@@ -115,6 +115,7 @@ commands! {
     protection::approvals { AskApproval, DecideApproval, UseApproval }
     protection::marks { MarkPoint }
     protection::points { MakePoint }
+    procedures::first_start { ContinueFirstStart }
     procedures::rebalancing { Rebalance, ContinueRebalancing }
     procedures::restoring { RestoreData }
     procedures::returning { ReturnToPoint }

@@ -17,6 +17,7 @@ mod tools;
 
 use std::collections::BTreeMap;
 
+use common::api::applications::Observation;
 use common::api::applications::{Seeds, SuggestedService};
 use common::api::stories::JobStory;
 use common::digest::Digest;
@@ -76,6 +77,10 @@ pub struct DeploymentOptions {
     pub imports: Vec<NewSetting>,
     /// The directories that fill a volume once.
     pub seeds: Seeds,
+    /// The facts of the project, if the caller asks for an observation.
+    pub observation: Option<Observation>,
+    /// True for an older `pm`, which corrects, visits and keeps by itself.
+    pub is_observed_by_caller: bool,
 }
 
 /// The origin of the code of a deployment.
@@ -183,6 +188,7 @@ impl State {
         draft.add_services();
         draft.choose_tools()?;
         draft.fit_to_cluster();
+        draft.keep_missed_databases();
         draft.keep_paths(&paths)?;
         Ok(draft.finish()?)
     }

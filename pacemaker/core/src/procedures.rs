@@ -8,6 +8,7 @@
 //!
 //! To add one, write its record in `records::procedures`, its stages in a file here, and its line in `next_stage`.
 
+pub mod first_start;
 pub(crate) mod rebalancing;
 pub(crate) mod restoring;
 pub(crate) mod returning;
@@ -22,7 +23,7 @@ use crate::jobs::waiting_step;
 use crate::log_command::LogCommand as _;
 use crate::records::applications::VersionTarget;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
-use crate::records::procedures::{Procedure, Progress, Work};
+use crate::records::procedures::{FirstStartStage, Procedure, Progress, Work};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -40,6 +41,9 @@ impl Procedure {
     const fn is_exclusive(&self) -> bool {
         match &self.work {
             Work::Return(_) => true,
+            Work::FirstStart(work) => {
+                work.is_first && !matches!(work.stage, FirstStartStage::Deploying)
+            }
             Work::Restore(_) | Work::Rebalance(_) => false,
         }
     }
@@ -130,11 +134,12 @@ impl Transition<'_> {
         if procedure.is_aborted {
             procedure.failure.get_or_insert_with(|| aborted(job));
         }
-        let failure = procedure.failure.clone();
+        let (failure, is_aborted) = (procedure.failure.clone(), procedure.is_aborted);
         let progress = match &mut procedure.work {
             Work::Return(work) => self.advance_return(job, work, failure),
             Work::Restore(work) => self.advance_restore(job, work, failure),
             Work::Rebalance(work) => self.advance_rebalancing(job, work, failure),
+            Work::FirstStart(work) => self.advance_first_start(job, work, (failure, is_aborted)),
         }?;
         procedure.failure = None;
         Ok(progress)
@@ -210,6 +215,10 @@ impl Transition<'_> {
         let now = self.now();
         if procedure.is_exclusive() {
             self.touch_job(job);
+        }
+        // Its last part has ended in the same command.
+        if let Some((application, _)) = self.target_of(job) {
+            self.prune_jobs(application);
         }
         let Some(record) = self.job(job).filter(|record| !record.job.state.is_final()) else {
             return;

@@ -191,7 +191,7 @@ async fn roll_back(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobSta
 
 async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
-    if let Some(started) = retry(&api, &call.key, application, None).await? {
+    if let Some(started) = retry(&api, (&call.key, &call.headers), application, None).await? {
         return Ok(started);
     }
     start_job(&api, call.key, Command::Restart(Restart { application })).await
@@ -215,7 +215,8 @@ async fn act_on_version(
 ) -> ApiResult<JobStarted> {
     let (application, version, action) = call.path;
     if action == VersionAction::Promote
-        && let Some(started) = retry(&api, &call.key, application, Some(version)).await?
+        && let Some(started) =
+            retry(&api, (&call.key, &call.headers), application, Some(version)).await?
     {
         return Ok(started);
     }

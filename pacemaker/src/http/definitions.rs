@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::api::applications::Observation;
 use common::api::definitions::{
     CodeRollback, Defined, PUBLISH, PreviewsRequest, PublishRequest, ROLL_BACK_CODE, SET,
     SET_PREVIEWS, START, STOP, SetRequest, UNDELETE, UndeleteRequest, VALUES,
@@ -15,7 +16,7 @@ use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::settings::VariableName;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::{Operation, read_manifest};
@@ -26,6 +27,7 @@ use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
 
 use super::authentication::Caller;
+use super::compatibility::is_from_older_pm;
 use super::deployments::{cron_key, job_started, may_deploy};
 use super::endpoint::{Call, Route, typed};
 use super::error::{ApiResult, Failure};
@@ -172,9 +174,19 @@ async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> A
         } else {
             Operation::Edit
         };
-        Ok(state.define(&workspace, &application.name, wanted, operation)?)
+        let is_visited = call.body.image.is_some() && !call.body.no_promote;
+        Ok(Define {
+            observation: observation(state, &call.headers).filter(|_| is_visited),
+            ..state.define(&workspace, &application.name, wanted, operation)?
+        })
     };
     Ok(defined(&define(&api, call.key, derive).await?))
+}
+
+/// The observation of a release without facts about its project. None if the caller observes it itself.
+fn observation(state: &State, headers: &HeaderMap) -> Option<Observation> {
+    (state.supports(Feature::FirstStarts) && !is_from_older_pm(headers, Feature::FirstStarts))
+        .then(Observation::default)
 }
 
 fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<InstanceTypeName>> {
@@ -241,7 +253,7 @@ async fn roll_back_code(
 /// is the newest release of an application whose first deployment has failed.
 pub(super) async fn retry(
     api: &Api,
-    key: &Key,
+    (key, headers): (&Key, &HeaderMap),
     id: ApplicationId,
     number: Option<VersionNumber>,
 ) -> ApiResult<Option<JobStarted>> {
@@ -258,7 +270,14 @@ pub(super) async fn retry(
         let is_due = release.is_untried
             && release.package.is_some()
             && (number.is_none() || application.has_changed_since(release));
-        is_due.then(|| reuse(state, id, release))
+        let is_first = application.current.is_none() && release.spec.has_current_plan();
+        let observation = observation(state, headers).filter(|_| is_first);
+        is_due.then(|| {
+            reuse(state, id, release).map(|define| Define {
+                observation,
+                ..define
+            })
+        })
     });
     match outdated {
         Some(define) => {

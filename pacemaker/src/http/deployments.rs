@@ -11,6 +11,7 @@ use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::manifest::Notice;
 use common::plan::PlanItem;
+use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use http::StatusCode;
@@ -27,6 +28,7 @@ use self::request::Submission;
 use super::comparison::{is_dry_run, is_try_out};
 use crate::duties::images::look_up;
 use crate::http::authentication::Caller;
+use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
@@ -41,7 +43,9 @@ pub(crate) async fn create(
     api: Arc<Api>,
     call: Call<(), NoQuery, DeployRequest>,
 ) -> ApiResult<JobStarted> {
-    let submission = Submission::of_upload(&api, call.body)?;
+    let mut submission = Submission::of_upload(&api, call.body)?;
+    submission.options.is_observed_by_caller =
+        is_from_older_pm(&call.headers, Feature::FirstStarts);
     deploy(&api, &call.caller, call.key, submission).await
 }
 

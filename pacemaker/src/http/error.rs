@@ -66,6 +66,11 @@ impl Failure {
         self.problem.code == name_of(RejectionCode::Stale)
     }
 
+    /// The reason, for users.
+    pub(crate) fn detail(&self) -> &str {
+        &self.problem.detail
+    }
+
     /// Adds a sentence about what to do next.
     pub(crate) fn with_advice(mut self, advice: &str) -> Self {
         self.problem.detail.extend([" ", advice]);

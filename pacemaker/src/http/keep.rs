@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
+use common::application::HOME;
 use common::application::keep::{self, KeepError, KeptPath};
-use common::application::{HOME, VersionSpec};
 use common::id::{ApplicationId, NodeId};
 use common::manifest::Notice;
 use common::node::Node;
 use common::protocol::Feature;
 use futures_util::future::join_all;
 use http::Method;
-use pacemaker_core::State;
+
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_core::records::applications::Application;
 
@@ -49,7 +49,15 @@ async fn change(
             known
                 .cloned()
                 .or_else(|| is_found.then(|| KeptPath::found_in_image(text).ok())?)
-                .map_or_else(|| parse_path(text, spec.map(AsRef::as_ref)), Ok)
+                .map_or_else(
+                    || {
+                        spec.map_or_else(
+                            || KeptPath::parse(text, HOME),
+                            |spec| spec.parse_kept_path(text),
+                        )
+                    },
+                    Ok,
+                )
         };
         let parse_all = |texts: &[String]| {
             texts
@@ -63,53 +71,40 @@ async fn change(
         ))
     });
     let (paths, instead_of) = parsed.map_err(|error: KeepError| refusal(&error.to_string()))?;
-    let in_images = paths.iter().filter(|path| path.is_in_image());
-    if let Some(feature) = Feature::newest(in_images.map(|path| Some(path.feature())))
-        && !call.body.remove
-    {
-        // Older hearts would create the volume without what the instances have written.
-        let reports = api.reports().await?;
-        api.read(|state| state.check_hearts_keep(&reports, feature, None))?;
-    }
-    let node = if call.body.remove {
-        None
-    } else {
-        node_with_files(&api, call.path, &paths).await
-    };
-    let command = Command::KeepPaths(KeepPaths {
+    let mut command = KeepPaths {
         application: call.path,
         paths,
         remove: call.body.remove,
-        node,
+        node: None,
         instead_of,
-    });
-    if !call.body.remove {
-        check_new_paths(&api, Some(call.path), &[]).await?;
+    };
+    if !command.remove {
+        command = keep_command(&api, command).await?;
     }
-    let outcome = api.propose(call.key.once(command)).await?;
-    let notices = Vec::from_iter(api.read(|state| cost_notice(state, call.path)));
+    let outcome = api
+        .propose(call.key.once(Command::KeepPaths(command)))
+        .await?;
+    let notices = Vec::from_iter(
+        api.read(|state| state.cost_of_keeping(call.path))
+            .map(notice),
+    );
     let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, notices));
     Ok(KeepChanged {
         job: job.transpose()?,
     })
 }
 
-/// The cost of the newest release's kept paths, with the command that changes it.
-fn cost_notice(state: &State, id: ApplicationId) -> Option<Notice> {
-    let versions = &state.applications().get(&id)?.versions;
-    let spec = &versions.values().next_back()?.spec;
-    let typed = state.typed(id);
-    let offer = if !state.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
-        String::new()
-    } else if spec.starts_at_handover() {
-        format!(
-            "; if the files contain no database, `pm set {typed} exclusive=false` avoids the wait"
-        )
-    } else {
-        format!("; `pm set {typed} exclusive=off` stops the old release first")
-    };
-    let cost = spec.cost_notice();
-    Some(notice(format!("from now on, {cost}{offer}")))
+/// Checks that the hearts can keep the new paths of a command, and gives it the node that has their files.
+pub(crate) async fn keep_command(api: &Api, command: KeepPaths) -> ApiResult<KeepPaths> {
+    let in_images = command.paths.iter().filter(|path| path.is_in_image());
+    if let Some(feature) = Feature::newest(in_images.map(|path| Some(path.feature()))) {
+        // Older hearts would create the volume without what the instances have written.
+        let reports = api.reports().await?;
+        api.read(|state| state.check_hearts_keep(&reports, feature, None))?;
+    }
+    let node = node_with_files(api, command.application, &command.paths).await;
+    check_new_paths(api, Some(command.application), &[]).await?;
+    Ok(KeepPaths { node, ..command })
 }
 
 fn notice(message: String) -> Notice {
@@ -163,19 +158,6 @@ async fn written_bytes(
         .ok()?;
     let request = request.json(&(id, paths)).timeout(MEASURE_TIMEOUT);
     request.send().await.ok()?.json().await.ok()
-}
-
-/// Reads a path of `pm keep`. If only some types have images, the absolute paths are theirs.
-fn parse_path(text: &str, spec: Option<&VersionSpec>) -> Result<KeptPath, KeepError> {
-    let Some(spec) = spec else {
-        return KeptPath::parse(text, HOME);
-    };
-    let images = spec.images().count();
-    if images == spec.instance_types.len() || images > 0 && text.starts_with('/') {
-        KeptPath::in_image(text)
-    } else {
-        KeptPath::parse(text, spec.home.as_deref().unwrap_or(HOME))
-    }
 }
 
 fn refusal(reason: &str) -> Failure {

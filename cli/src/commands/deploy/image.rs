@@ -149,9 +149,6 @@ async fn update(
     let send = async || connection.change(&SET, before.id, &request, &action).await;
     for started in &when_idle(connection, &name, send).await?.jobs {
         let deployment = StartedDeployment {
-            is_recognized: false,
-            is_visited: true,
-            needs: None,
             application: &name,
             started,
             before: Some(before),

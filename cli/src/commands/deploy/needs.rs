@@ -11,7 +11,7 @@ use common::api::settings::{
 use common::api::{ApplicationView, workspaces};
 use common::credentials::default_variables;
 use common::id::ApplicationName;
-use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
+use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::{FIRST_PLAN, PLAN};
@@ -100,8 +100,8 @@ pub(super) async fn settings(
 
 /// Adds the settings and the services of an application.
 fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Existing) {
-    existing.services = services(view).rev().collect();
-    existing.databases = services(view).map(|(_, name)| name).collect();
+    existing.services = view.used_services().rev().collect();
+    existing.databases = view.used_services().map(|(_, name)| name).collect();
     let release = view.current.or(view.previous);
     let releases = view
         .versions
@@ -146,21 +146,6 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
                 .insert(name.to_string(), setting.value.unwrap_or_default());
         }
     }
-}
-
-/// The plugin and the name of each service that the next release gets. A managed server has the plugin of its kind.
-pub(super) fn services(
-    view: &ApplicationView,
-) -> impl DoubleEndedIterator<Item = (String, String)> {
-    let used = view
-        .services
-        .iter()
-        .filter(|service| service.is_used || view.current.is_none());
-    used.map(|service| {
-        let plugin = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
-        let plugin = service::server(plugin).map_or(plugin, |server| server.shared);
-        (plugin.to_owned(), service.name.to_string())
-    })
 }
 
 /// The reason why an application cannot start, and the command that helps. None if it lacks no variable.

@@ -1,7 +1,7 @@
 //! The plan of a deployment: the manifest for this cluster, what was concluded on the way, and the settings that go with
 //! it. Making it changes nothing.
 
-use common::api::applications::{ProjectFacts, SuggestedService};
+use common::api::applications::{Observation, ProjectFacts, SuggestedService};
 
 use common::api::settings::SettingChange;
 use common::api::{ApplicationView, DeployRequest};
@@ -9,8 +9,7 @@ use common::id::ApplicationName;
 use common::origin::Origin;
 use common::plan::PlanItem;
 use common::protocol::Feature;
-use common::suggestions::{CURRENT_PLAN, PLAN};
-use project::{Needs, without_suggestions};
+use project::without_suggestions;
 
 use super::package::Package;
 use super::recognition::{ClusterSupport, fit_runtimes};
@@ -33,6 +32,7 @@ pub(super) struct Plan {
     /// The answers to questions, and the generated secrets.
     pub(super) settings: Vec<SettingChange>,
     origin: Option<Origin>,
+    observation: Option<Observation>,
 }
 
 impl Plan {
@@ -68,6 +68,16 @@ impl Plan {
                 PlanItem::warning(format!("`{path}` is lost at each deployment until the cluster is upgraded: `pm deploy --translate` keeps it"))
             }));
         }
+        let mut observation = observation_of(deployment, &manifest);
+        if observation.is_some() && !connection.supports(Feature::FirstStarts, &action).await? {
+            observation = None;
+            let is_first = before
+                .as_ref()
+                .is_none_or(|before| before.current.is_none());
+            items.extend((is_first && manifest.is_recognized()).then(|| PlanItem::warning(
+                "until the cluster is upgraded, it does not observe the first start: `pm status` shows the files that must be kept",
+            )));
+        }
         if manifest.is_recognized() {
             connection.inform("no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):");
         }
@@ -94,31 +104,12 @@ impl Plan {
             action,
             items,
             support,
+            observation,
         })
     }
 
     pub(super) const fn application(&self) -> &ApplicationName {
         &self.manifest.checked.spec.application
-    }
-
-    /// True if its manifest was concluded with today's rules, now or by `pm init`.
-    pub(super) fn has_current_plan(&self) -> bool {
-        let mut types = self.manifest.checked.spec.instance_types.iter();
-        types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN))
-    }
-
-    /// True if the first start of the project decides what is kept.
-    pub(super) fn is_observed(&self) -> bool {
-        self.has_current_plan() && self.manifest.is_recognized()
-    }
-
-    /// The needs of the project, if this is its first start and that start decides what is kept.
-    pub(super) fn needs_to_observe(&self) -> Option<&Needs> {
-        let is_first = self
-            .before
-            .as_ref()
-            .is_none_or(|before| before.current.is_none());
-        (is_first && self.is_observed()).then_some(&self.manifest.needs)
     }
 
     /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
@@ -164,10 +155,25 @@ impl Plan {
                 settings: self.settings.clone(),
                 imports: settings::imports(manifest),
                 seeds: package.seeds.clone(),
+                observation: self.observation.clone(),
             };
         }
         request
     }
+}
+
+/// The facts by which the cluster judges the start. None if a user wrote the manifest, which has `health` for that.
+fn observation_of(deployment: &Deployment, manifest: &Manifest) -> Option<Observation> {
+    let needs = &manifest.needs;
+    if !manifest.is_recognized() {
+        return deployment.label.is_some().then(Observation::default);
+    }
+    Some(Observation {
+        is_concluded: true,
+        has_pages: needs.has_pages,
+        may_create_database: needs.may_create_database || needs.hides_its_files,
+        guessed_paths: needs.guessed_paths.clone(),
+    })
 }
 
 /// The conclusions about a project, or the notices about its manifest, and the variables that it lacks.

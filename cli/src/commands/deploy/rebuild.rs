@@ -39,9 +39,6 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     };
     connection.inform("building the source of the current release again; no files are sent");
     let started = StartedDeployment {
-        is_recognized: false,
-        is_visited: false,
-        needs: None,
         application: &name,
         started: &started,
         before: Some(&before),

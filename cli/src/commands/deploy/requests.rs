@@ -38,12 +38,9 @@ pub(super) async fn report_requests(
 }
 
 async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
-    let started = job
-        .steps
-        .iter()
-        .find(|step| step.name == StepName::Route)?
-        .started?;
-    let ended = job.finished?;
+    let start_of = |name| job.steps.iter().find(|step| step.name == name)?.started;
+    let started = start_of(StepName::Route)?;
+    let ended = start_of(StepName::Observe).or(job.finished)?;
     let query = StatisticsQuery {
         application: Some(job.application),
         last: Some(ended.since(started).0 / 1000 + SECONDS_BEFORE),

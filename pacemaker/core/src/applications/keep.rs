@@ -6,6 +6,8 @@
 //! The heart carries the files over before the next process starts, whichever version that belongs to. So release
 //! commands, a failed deployment and a rollback all find the same data.
 
+use std::collections::BTreeSet;
+
 use common::application::image::VOLUMES;
 use common::application::keep::{self, AssignedKeep, Inheritance, KeepError, KeptPath};
 use common::assignment::with_provider;
@@ -19,6 +21,7 @@ use super::check_idle;
 use crate::instances::{has_no_process, is_silent};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
+use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
 use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -261,6 +264,92 @@ impl State {
         name: &ApplicationName,
     ) -> Option<&Application> {
         self.application_by_name(self.workspace_by_stub(workspace)?.id, name)
+    }
+
+    /// The command that keeps the databases that the current instances have created, and the paths that they use instead
+    /// of `guessed` ones. None if there are none.
+    #[must_use]
+    pub fn created_paths(
+        &self,
+        id: ApplicationId,
+        guessed: &BTreeSet<String>,
+        reports: &NodeReports,
+    ) -> Option<KeepPaths> {
+        let version = self.applications.get(&id)?.current_version()?;
+        let (mut found, mut instead_of) = (BTreeSet::new(), Vec::new());
+        for instance in self.instances_of(version) {
+            let reported = reports
+                .hearts
+                .get(&instance.node)
+                .into_iter()
+                .flat_map(|heart| &heart.report.instances);
+            for usage in reported
+                .filter(|report| report.id == instance.id)
+                .flat_map(|report| &report.usage)
+            {
+                found.extend(usage.new_databases.iter().cloned());
+                let misplaced = usage
+                    .misplaced
+                    .iter()
+                    .filter(|(kept, _)| guessed.contains(kept.trim_end_matches('/')));
+                for (kept, actual) in misplaced {
+                    found.insert(actual.clone());
+                    // A directory may be empty only because nothing has been uploaded yet.
+                    let unused = version
+                        .spec
+                        .parse_kept_path(kept)
+                        .ok()
+                        .filter(KeptPath::is_database);
+                    instead_of.extend(unused.filter(|path| !instead_of.contains(path)));
+                }
+            }
+        }
+        let paths = version.spec.unkept_among(&found);
+        (!paths.is_empty()).then_some(KeepPaths {
+            application: id,
+            paths,
+            remove: false,
+            node: None,
+            instead_of,
+        })
+    }
+
+    /// True if every node of an application's current instances has reported to this leader, or is silent.
+    #[must_use]
+    pub fn has_reports_of(&self, id: ApplicationId, reports: &NodeReports) -> bool {
+        let version = self
+            .applications
+            .get(&id)
+            .and_then(Application::current_version);
+        let mut instances = version
+            .into_iter()
+            .flat_map(|version| self.instances_of(version));
+        instances.all(|instance| {
+            reports.hearts.contains_key(&instance.node) || is_silent(self, instance)
+        })
+    }
+
+    /// The cost of the newest release's kept paths, with the command that changes it.
+    #[must_use]
+    pub fn cost_of_keeping(&self, id: ApplicationId) -> Option<String> {
+        let spec = &self
+            .applications
+            .get(&id)?
+            .versions
+            .values()
+            .next_back()?
+            .spec;
+        let typed = self.typed(id);
+        let offer = if !self.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
+            String::new()
+        } else if spec.starts_at_handover() {
+            format!(
+                "; if the files contain no database, `pm set {typed} exclusive=false` avoids the wait"
+            )
+        } else {
+            format!("; `pm set {typed} exclusive=off` stops the old release first")
+        };
+        Some(format!("from now on, {}{offer}", spec.cost_notice()))
     }
 
     /// Refuses new kept paths on a node where none of the instances runs whose files would be carried over.

@@ -82,6 +82,13 @@ impl State {
             .collect()
     }
 
+    /// The addresses at which other nodes reach the live routers.
+    #[must_use]
+    pub fn router_node_addresses(&self) -> Vec<IpAddr> {
+        let routers = self.live_routers();
+        routers.map(|node| node.node.description.address).collect()
+    }
+
     /// The certificates to request now, those of chosen hostnames first.
     #[must_use]
     pub fn due_certificates(&self, now: Timestamp) -> Vec<DueCertificate> {

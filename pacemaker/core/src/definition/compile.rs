@@ -48,6 +48,7 @@ impl State {
             wanted: Box::new(wanted),
             operation,
             cron_key: None,
+            observation: None,
         })
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::api::VersionState;
+use common::api::applications::Observation;
 use common::application::keep::KeptPath;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::JobKind;
@@ -36,6 +37,9 @@ pub struct Define {
     pub operation: Operation,
     /// As in [`Deploy`].
     pub cron_key: Option<Secret>,
+    /// If given, the job of the release ends with its observation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observation: Option<Observation>,
 }
 
 /// The operations that replace a definition.
@@ -61,9 +65,11 @@ impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
         let paths = self.wanted.keep.iter().chain(self.wanted.kept_paths());
         let mut features = paths.map(KeptPath::feature);
-        features
-            .find(|feature| *feature == Feature::KeptImageFiles)
-            .or(Some(Feature::Definitions))
+        Feature::newest([
+            Some(Feature::Definitions),
+            features.find(|feature| *feature == Feature::KeptImageFiles),
+            self.observation.as_ref().map(|_| Feature::FirstStarts),
+        ])
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -91,7 +97,11 @@ impl LogCommand for Define {
             state.check_transfer(&defined, source)?;
         }
         let outcome = match &self.wanted.code {
-            Some(code) if self.needs_release() => self.release(change, code)?,
+            Some(code) if self.needs_release() => {
+                let outcome = self.release(change, code)?;
+                change.observe_deployment(&outcome, self.observation.as_ref());
+                outcome
+            }
             Some(_) => Scale {
                 application: id,
                 quantities: self.wanted.quantities.clone(),

@@ -1,5 +1,6 @@
 //! The command that stores a deployment: its release together with the new parts of its definition, or nothing.
 
+use common::api::applications::Observation;
 use common::api::applications::Seeds;
 use common::digest::Digest;
 use common::protocol::{Feature, ProtocolVersion};
@@ -33,11 +34,15 @@ pub struct Deployment {
     pub imported: Imported,
     /// The directories that fill a volume once. None for the source of an earlier release.
     pub seeds: Option<Seeds>,
+    /// If given, the job ends with an observation of the release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observation: Option<Observation>,
 }
 
 impl LogCommand for Deployment {
     fn needs(&self) -> Option<Feature> {
-        Feature::newest([Some(Feature::Deployments), self.release.needs()])
+        let observing = self.observation.as_ref().map(|_| Feature::FirstStarts);
+        Feature::newest([Some(Feature::Deployments), self.release.needs(), observing])
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -62,9 +67,11 @@ impl LogCommand for Deployment {
         if let Some(wanted) = self.changed_definition() {
             state.defined(application, &wanted, change.by.as_deref())?;
         }
-        self.release.apply_with(change, |application, version| {
+        let outcome = self.release.apply_with(change, |application, version| {
             self.complete(application, version)
-        })
+        })?;
+        change.observe_deployment(&outcome, self.observation.as_ref());
+        Ok(outcome)
     }
 }
 
@@ -119,6 +126,7 @@ impl Deployment {
                     wanted: Box::new(wanted),
                     operation: Operation::Prepare,
                     cron_key: None,
+                    observation: None,
                 })
             }));
         } else {

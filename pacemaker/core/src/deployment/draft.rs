@@ -1,5 +1,6 @@
 //! A deployment while it is derived, with its first and last steps.
 
+use common::api::applications::Observation;
 use common::api::stories::JobStory;
 use common::application::image::interpolation::interpolate;
 use common::application::{Limits, VersionSpec};
@@ -176,6 +177,7 @@ impl<'a> Draft<'a> {
                 bytes <= SEEDS_MAX_BYTES
             });
         let deployment = Deployment {
+            observation: self.observation(),
             request: request.id.clone(),
             before: Box::new(self.before),
             wanted: Box::new(Definition {
@@ -191,6 +193,19 @@ impl<'a> Draft<'a> {
             notices: [request.checked.notices.clone(), self.notices].concat(),
             story,
         })
+    }
+
+    fn observation(&self) -> Option<Observation> {
+        let options = &self.request.options;
+        let is_possible = options.promote
+            && !options.is_observed_by_caller
+            && self.state.supports(Feature::FirstStarts);
+        let is_planned = options.source.is_upload() && self.spec.has_current_plan();
+        let observation = options
+            .observation
+            .clone()
+            .or_else(|| is_planned.then(Observation::default));
+        observation.filter(|_| is_possible)
     }
 
     fn release(&self) -> Deploy {

@@ -195,18 +195,25 @@ impl Transition<'_> {
             return;
         };
         record.job.state = JobState::Succeeded;
-        record.undo = None;
         record.job.finished = Some(now);
         let application = record.job.application;
-        if let Some(application) = self.application(application) {
-            application.job = None;
+        self.release_application(application);
+    }
+
+    /// Makes an application idle, because its job has done all that could be undone.
+    pub(crate) fn release_application(&mut self, id: ApplicationId) {
+        let job = self.application(id).and_then(|application| {
             application.switch = None;
+            application.job.take()
+        });
+        if let Some(record) = job.and_then(|job| self.job(job)) {
+            record.undo = None;
         }
-        self.share_credentials(application);
+        self.share_credentials(id);
     }
 
     /// Drops the oldest finished jobs beyond the limits.
-    fn prune_jobs(&mut self, application: ApplicationId) {
+    pub(crate) fn prune_jobs(&mut self, application: ApplicationId) {
         let finished = |record: &&JobRecord| record.job.state.is_final();
         let mut app_jobs: Vec<JobId> = self
             .state

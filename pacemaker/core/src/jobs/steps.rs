@@ -78,14 +78,10 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::BackUp, JobKind::Delete) => &services::BackUp,
         (StepName::BackUp, _) => &services::BackUpFirst,
         (StepName::Run, _) => &run::Run,
-        (
-            StepName::Source
-            | StepName::Manifest
-            | StepName::Package
-            | StepName::Move
-            | StepName::Observe,
-            _,
-        ) => &NoOpStep,
+        (StepName::Observe, _) => &switch::Observe,
+        (StepName::Source | StepName::Manifest | StepName::Package | StepName::Move, _) => {
+            &NoOpStep
+        }
     }
 }
 

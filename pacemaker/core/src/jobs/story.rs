@@ -15,8 +15,8 @@ use common::plan::PlanItem;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-/// The most findings of a job. A visit and the checks of its data rarely have three.
-const FINDINGS_MAX: usize = 8;
+/// The most findings of a job. A first start with its corrections and its visit rarely has five.
+const FINDINGS_MAX: usize = 16;
 
 impl State {
     /// The stored story, with what is only known now: the application's URL, and the effects of an automatic rollback.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::api::applications::Observation;
 use common::api::moves::InstanceMove;
 use common::id::{JobId, ServiceName};
 use common::job::JobFailure;
@@ -28,6 +29,31 @@ pub(crate) enum Work {
     Return(Box<Return>),
     Restore(DataRestore),
     Rebalance(Rebalancing),
+    FirstStart(FirstStart),
+}
+
+/// A deployment that observes the start of its release.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FirstStart {
+    pub(crate) observation: Observation,
+    /// True for the first start of a manifest that no user has written. Other starts are only visited.
+    pub(crate) is_first: bool,
+    pub(crate) stage: FirstStartStage,
+}
+
+/// The stages of such a deployment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum FirstStartStage {
+    /// The job runs its own steps, like any deployment.
+    Deploying,
+    /// The leader looks for a change that avoids this failure.
+    Correcting(JobFailure),
+    /// The release starts again with that change.
+    Retrying,
+    /// The leader loads the first page, and looks for new databases.
+    Visiting,
+    /// A second release keeps them.
+    Keeping,
 }
 
 /// The result of advancing a procedure that does not have to wait.

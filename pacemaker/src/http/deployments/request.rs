@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use common::api::DeployRequest;
-use common::api::applications::SuggestedService;
+use common::api::applications::{Observation, SuggestedService};
 use common::api::settings::SettingChange;
 use common::digest::Digest;
 use common::id::WorkspaceStub;
@@ -27,6 +27,8 @@ use crate::http::error::{ApiResult, Failure};
 
 /// The most items of a plan that are read: many times what the story of a job can hold.
 const PLAN_ITEMS_MAX: usize = 1000;
+/// The most text in the guessed paths of a project, which has a few short ones.
+const GUESSED_PATHS_MAX_BYTES: usize = 16 * 1024;
 
 /// A deployment as any of the three endpoints receives it.
 pub(super) struct Submission {
@@ -50,6 +52,7 @@ impl Submission {
         check_services(&body.suggested_services)?;
         // The ID is stored, so no secret may be guessed from it.
         let project = std::mem::take(&mut body.project);
+        check_observation(project.observation.as_ref())?;
         let settings = sealed(api, &project.settings)?;
         let imports = sealed(api, &project.imports)?;
         let values: Vec<_> = settings
@@ -85,6 +88,8 @@ impl Submission {
                 settings,
                 imports,
                 seeds: project.seeds,
+                observation: project.observation,
+                is_observed_by_caller: false,
             },
             plan: masked(
                 project.plan,
@@ -132,6 +137,17 @@ async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
         .await
         .map_err(|error| Failure::internal("reading the manifest", &error))?
         .map_err(Failure::manifest)
+}
+
+fn check_observation(observation: Option<&Observation>) -> ApiResult<()> {
+    let guessed = observation
+        .into_iter()
+        .flat_map(|observation| &observation.guessed_paths);
+    if guessed.map(String::len).sum::<usize>() > GUESSED_PATHS_MAX_BYTES {
+        let reason = format!("The guessed paths may have at most {GUESSED_PATHS_MAX_BYTES} bytes.");
+        return Err(Failure::bad_request("limit_exceeded", reason));
+    }
+    Ok(())
 }
 
 fn check_services(suggested: &[SuggestedService]) -> ApiResult<()> {

@@ -177,3 +177,20 @@ impl StepLogic for Retire {
         Vec::new()
     }
 }
+
+/// The last step of an observed deployment. It frees the application, and `procedures::first_start` ends it.
+pub(super) struct Observe;
+
+impl StepLogic for Observe {
+    fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
+        change.release_application(target.application);
+    }
+
+    fn is_met(&self, _: &StepContext<'_>) -> bool {
+        false
+    }
+
+    fn waits(&self, _: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
+        vec!["the leader loads the first page, and looks for new databases".to_owned()]
+    }
+}

@@ -1,18 +1,19 @@
 //! Loads an application's first page as a visitor would, with its redirects, style sheets and scripts. Only the
-//! application's own addresses are requested.
+//! application's own addresses are requested, and only from the cluster's routers, whatever DNS says about them.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use common::id::ApplicationName;
+use common::api::instances::HEART_LOG;
+use common::diagnosis::{self, is_debug_page, page_links};
+use common::id::{ApplicationId, JobId};
 use futures_util::future::join_all;
-use project::Needs;
+use pacemaker_core::State;
+use pacemaker_core::procedures::first_start::DueVisit;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use reqwest::{Client, Response, StatusCode, Url};
 
-use super::first_start::{diagnose, logs};
-use crate::connection::Connection;
-use crate::terminal::suggestion::typed_application;
+use crate::http::Api;
 
 /// The longest wait for a response. A slower one is not necessarily broken.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,6 +29,8 @@ const PAGE_MAX_BYTES: usize = 256 * 1024;
 const FILES_MAX: usize = 20;
 /// The most missing files that a warning names.
 const NAMED_MAX: usize = 5;
+/// The lines of an instance's log that are searched; enough for a few tracebacks.
+const LOG_LINES: u32 = 200;
 
 /// A client for the addresses of one application.
 struct Visitor {
@@ -48,34 +51,40 @@ enum Landing {
     Silence,
 }
 
-/// Returns warnings about broken pages and files; none if this machine cannot reach the application.
-pub(super) async fn check(
-    connection: &Connection,
-    name: &ApplicationName,
-    urls: &[String],
-    needs: Option<&Needs>,
-) -> Vec<String> {
-    let Some(visitor) = Visitor::new(urls, needs.map_or(TIMEOUT, |_| FIRST_TIMEOUT)) else {
+/// Returns warnings about broken pages and files; none if this machine cannot reach a router.
+pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<String> {
+    let (view, routers) = api.replica.read(|state| {
+        (
+            state.job_view(job, api.routers),
+            state.router_node_addresses(),
+        )
+    });
+    let timeout = if due.keeps { FIRST_TIMEOUT } else { TIMEOUT };
+    let routers: Vec<SocketAddr> = routers
+        .into_iter()
+        .map(|address| (address, 0).into())
+        .collect();
+    let Some(visitor) = view.and_then(|view| Visitor::new(&view.urls, &routers, timeout)) else {
         return Vec::new();
     };
     let pages = visitor.own.iter().take(ADDRESSES_MAX).enumerate();
     // Only the first type has the project's pages.
-    let pages = pages.map(|(index, url)| {
-        check_page(
-            connection,
-            name,
-            (&visitor, url),
-            if index == 0 { needs } else { None },
-        )
-    });
-    join_all(pages).await.concat()
+    let pages =
+        pages.map(|(index, url)| check_page(api, due, (&visitor, url), due.keeps && index == 0));
+    let mut warnings = join_all(pages).await.concat();
+    if due.is_first {
+        let warning = visitor.check_debug_mode().await;
+        warnings.extend(warning.filter(|warning| !warnings.contains(warning)));
+    }
+    warnings
 }
 
+/// `is_main` is true for the address that should have the pages of a new project.
 async fn check_page(
-    connection: &Connection,
-    name: &ApplicationName,
+    api: &Api,
+    due: &DueVisit,
     (visitor, first): (&Visitor, &Url),
-    needs: Option<&Needs>,
+    is_main: bool,
 ) -> Vec<String> {
     let (url, status, text) = match visitor.open(first.clone()).await {
         Some(Landing::Page { url, status, text }) => (url, status, text),
@@ -88,7 +97,7 @@ async fn check_page(
                 )
             }));
         }
-        Some(Landing::Silence) if needs.is_some() => {
+        Some(Landing::Silence) if is_main => {
             return vec![format!(
                 "{first} has not responded in {} seconds",
                 FIRST_TIMEOUT.as_secs()
@@ -99,24 +108,15 @@ async fn check_page(
     let mut warnings = Vec::new();
     if status.is_success() {
         warnings.extend(visitor.missing_files(&url, &text).await);
-    } else if status == StatusCode::NOT_FOUND && needs.is_some_and(|needs| needs.has_pages) {
+    } else if status == StatusCode::NOT_FOUND && is_main && due.observation.has_pages {
         warnings.push(format!("{first} responds with {status}, although the project has pages: if it needs another command, name that in a Procfile"));
-    } else if let Some(advice) = advice(connection, name, (status, &text)).await {
+    } else if let Some(advice) = advice(api, due.application, status, &text).await {
         warnings.push(format!("{first} responds with {status}: {advice}"));
     }
-    if common::diagnosis::is_debug_page(&text) {
+    if is_debug_page(&text) {
         warnings.push(debug_warning(first.as_str()));
     }
     warnings
-}
-
-/// A warning if the page for an unknown path shows that the application is in debug mode.
-pub(super) async fn check_debug_mode(urls: &[String]) -> Option<String> {
-    let visitor = Visitor::new(urls, TIMEOUT)?;
-    let first = visitor.own.first()?;
-    let landing = visitor.open(first.join("no-such-page").ok()?).await?;
-    matches!(landing, Landing::Page { text, .. } if common::diagnosis::is_debug_page(&text))
-        .then(|| debug_warning(first.as_str()))
 }
 
 fn debug_warning(url: &str) -> String {
@@ -126,44 +126,86 @@ fn debug_warning(url: &str) -> String {
 }
 
 /// The remedy for a page that failed; none if the status may be intended.
-async fn advice(
-    connection: &Connection,
-    name: &ApplicationName,
-    (status, page): (StatusCode, &str),
-) -> Option<String> {
+async fn advice(api: &Api, id: ApplicationId, status: StatusCode, page: &str) -> Option<String> {
     // Django refuses unknown hostnames with 400, and Rails with 403.
     if !status.is_server_error()
         && ![StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&status)
     {
         return None;
     }
-    let view = connection.application(name).await.ok()?;
-    let usual = || {
-        (status != StatusCode::FORBIDDEN)
-            .then(|| format!("`pm logs {}` should say why", typed_application(&view)))
+    let (view, typed) = api
+        .replica
+        .read(|state| (state.application_view(id, api.routers), state.typed(id)));
+    let usual =
+        || (status != StatusCode::FORBIDDEN).then(|| format!("`pm logs {typed}` should say why"));
+    let services: Vec<String> = view?.used_services().map(|(plugin, _)| plugin).collect();
+    let failed = diagnosis::Failed {
+        application: &typed,
+        services: &services,
+        output: &format!("{page}\n{}", logs(api, id).await),
     };
-    diagnose(&view, &format!("{page}\n{}", logs(connection, &view).await)).or_else(usual)
+    diagnosis::diagnose(&failed).or_else(usual)
+}
+
+/// The last output of the first instance of each type; empty if it cannot be read.
+async fn logs(api: &Api, id: ApplicationId) -> String {
+    let first_instances = |state: &State| {
+        let version = state.applications().get(&id)?.current_version()?;
+        let instances = || {
+            version
+                .instances
+                .iter()
+                .filter_map(|id| state.instances().get(id))
+        };
+        let first =
+            version.spec.instance_types.iter().filter_map(|spec| {
+                instances().find(|instance| instance.instance_type == spec.name)
+            });
+        Some(Vec::from_iter(first.filter_map(|instance| {
+            Some((instance.id, state.node(instance.node)?.clone()))
+        })))
+    };
+    let instances = api.replica.read(first_instances).unwrap_or_default();
+    let texts = instances.into_iter().map(async |(instance, node)| {
+        let path = format!("{}?tail={LOG_LINES}", HEART_LOG.path_to(&instance));
+        let response = api
+            .nodes
+            .get(&node, &path)
+            .ok()?
+            .timeout(TIMEOUT)
+            .send()
+            .await
+            .ok()?;
+        Some(beginning(response).await)
+    });
+    join_all(texts).await.into_iter().flatten().collect()
 }
 
 impl Visitor {
-    fn new(urls: &[String], timeout: Duration) -> Option<Self> {
-        let own: Vec<Url> = urls.iter().filter_map(|url| url.parse().ok()).collect();
+    fn new(urls: &[String], routers: &[SocketAddr], timeout: Duration) -> Option<Self> {
+        let urls = urls.iter().filter_map(|url| url.parse::<Url>().ok());
+        let own: Vec<Url> = urls.filter(|url| url.domain().is_some()).collect();
         let mut client = node::http::builder()
+            .no_proxy()
             .connect_timeout(TIMEOUT)
             .timeout(timeout);
-        for host in own
-            .iter()
-            .filter_map(Url::host_str)
-            .filter(|host| host.ends_with(".localhost"))
-        {
-            client = client
-                .no_proxy()
-                .resolve(host, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        for host in own.iter().filter_map(Url::domain) {
+            client = client.resolve_to_addrs(host, routers);
         }
         Some(Self {
             client: client.build().ok()?,
             own,
         })
+    }
+
+    /// A warning if the page for an unknown path shows that the application is in debug mode.
+    async fn check_debug_mode(&self) -> Option<String> {
+        let first = self.own.first()?;
+        let landing = tokio::time::timeout(TIMEOUT, self.open(first.join("no-such-page").ok()?))
+            .await
+            .ok()??;
+        matches!(landing, Landing::Page { text, .. } if is_debug_page(&text))
+            .then(|| debug_warning(first.as_str()))
     }
 
     fn is_own(&self, url: &Url) -> bool {
@@ -221,7 +263,7 @@ impl Visitor {
 
     /// A warning that names the style sheets and scripts of a page that visitors do not get.
     async fn missing_files(&self, page: &Url, text: &str) -> Option<String> {
-        let links = common::diagnosis::page_links(text);
+        let links = page_links(text);
         let base = links
             .base
             .and_then(|base| page.join(&base).ok())

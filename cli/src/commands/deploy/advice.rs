@@ -1,0 +1,67 @@
+//! Names the remedy for the usual failures of a deployment.
+
+use common::api::jobs::SET_FINDINGS;
+use common::api::{ApplicationView, ProblemCode};
+use common::diagnosis::{self, Failed};
+use common::id::{ApplicationName, JobId};
+use common::plan::PlanItem;
+
+use crate::connection::Connection;
+use crate::error::{CommandError, code};
+use crate::terminal::suggestion::typed_application;
+
+const BASE_IMAGE_ADVICE: &str = "the Dockerfile's base image could not be fetched: deploy again when its registry responds. For a project without a manifest, `pm deploy --translate` needs no image";
+
+/// Puts the remedy first if the output of a failed deployment shows one, and stores it with the job.
+pub(super) async fn explain(
+    connection: &Connection,
+    name: &ApplicationName,
+    error: CommandError,
+) -> CommandError {
+    let Some(job) = error.job.filter(|_| error.code == code::JOB_FAILED) else {
+        return error;
+    };
+    let Ok(view) = connection.application(name).await else {
+        return error;
+    };
+    let output = format!("{}\n{}", error.reason, error.output);
+    // An application that has run would no longer see its volumes.
+    let (advice, next) = if view.current.is_none() && diagnosis::lacks_base_image(&output) {
+        (BASE_IMAGE_ADVICE.to_owned(), BASE_IMAGE_ADVICE.to_owned())
+    } else if let Some(advice) = diagnose(&view, &output) {
+        let rest = error
+            .next
+            .as_ref()
+            .map_or_else(String::new, |next| format!(". {next}"));
+        (advice.clone(), format!("{advice}; then deploy again{rest}"))
+    } else {
+        return error;
+    };
+    let findings = [error.story.findings.clone(), vec![PlanItem::notice(advice)]].concat();
+    record(connection, job, findings).await;
+    error.next(next)
+}
+
+fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
+    let services: Vec<String> = view.used_services().map(|(plugin, _)| plugin).collect();
+    diagnosis::diagnose(&Failed {
+        application: &typed_application(view),
+        services: &services,
+        output,
+    })
+}
+
+/// Stores findings with a job, for its page in the console.
+async fn record(connection: &Connection, job: JobId, findings: Vec<PlanItem>) {
+    let stored = connection
+        .client
+        .change(&SET_FINDINGS, job, &findings, None)
+        .await;
+    // They are printed too. A cluster that is not upgraded has no place for them.
+    if let Err(error) = stored.map_err(connection.failed("store the findings with the job"))
+        && error.code != ProblemCode::PathNotFound
+        && error.code != ProblemCode::ReleaseNotInForce
+    {
+        connection.inform(&format!("notice: {error}"));
+    }
+}

@@ -1,0 +1,125 @@
+//! The duty that observes deployments: it corrects a first start that has failed, visits the first page, and finds the
+//! databases that a new application has created.
+
+mod visit;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::id::{ApplicationId, JobId};
+use common::plan::PlanItem;
+use pacemaker_core::State;
+use pacemaker_core::command::{Command, ContinueFirstStart, KeepPaths};
+use pacemaker_core::procedures::first_start::{DueVisit, Remedy, not_kept};
+use tokio::time::Instant;
+
+use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
+use crate::http::{Api, keep_command};
+use crate::services;
+
+/// The longest wait for new databases: enough for a node to measure a small instance twice, and report it.
+const WATCH: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Continues the deployments that wait for the leader.
+#[derive(Clone)]
+pub(crate) struct FirstStarts(pub(crate) Arc<Api>);
+
+impl Duty for FirstStarts {
+    type Key = JobId;
+    type Task = JobId;
+
+    /// A user waits for each of these tasks.
+    const POLL_DELAY: Duration = Duration::from_millis(10);
+
+    fn due(&mut self, state: &State) -> Vec<(JobId, JobId)> {
+        let jobs = state.due_first_starts().into_iter();
+        jobs.map(|job| (job, job)).collect()
+    }
+
+    async fn attempt(&self, job: &mut JobId) -> AttemptOutcome {
+        let (api, job) = (&*self.0, *job);
+        let command = match api
+            .replica
+            .read(|state| (state.correction(job), state.due_visit(job)))
+        {
+            (Some(correction), _) => correction,
+            (None, Some(due)) => observe(api, job, &due).await,
+            (None, None) => return AttemptOutcome::Done,
+        };
+        match propose_as_platform(&api.proposer, Command::ContinueFirstStart(command)).await {
+            Ok(()) => AttemptOutcome::Done,
+            Err(reason) => {
+                tracing::debug!(%job, reason, "could not continue a deployment: trying again");
+                AttemptOutcome::RetryAfter(POLL_INTERVAL)
+            }
+        }
+    }
+}
+
+async fn observe(api: &Api, job: JobId, due: &DueVisit) -> ContinueFirstStart {
+    let mut warnings = visit::check(api, job, due).await;
+    let mut keep = Ok(None);
+    if due.keeps {
+        // Keeping starts new instances, which may not have connected yet.
+        warnings.extend(unused_databases(api, due.application).await);
+        keep = created_databases(api, due).await;
+    }
+    let warnings = warnings.into_iter().map(PlanItem::warning);
+    ContinueFirstStart {
+        job,
+        findings: warnings
+            .chain(keep.as_ref().err().map(|reason| not_kept(reason)))
+            .collect(),
+        remedy: keep.ok().flatten().map(Remedy::Keep),
+    }
+}
+
+/// The command that keeps what the instances have created. Waits a moment for that if the project may create a database.
+async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths>, String> {
+    let (id, guessed) = (due.application, &due.observation.guessed_paths);
+    let mut deadline = None;
+    let mut ticker = host::ticker(POLL_INTERVAL);
+    loop {
+        ticker.tick().await;
+        let reports = api.leader.local_reports().await.unwrap_or_default();
+        let (created, is_informed) = api.replica.read(|state| {
+            (
+                state.created_paths(id, guessed, &reports),
+                state.has_reports_of(id, &reports),
+            )
+        });
+        if let Some(command) = created {
+            return keep_command(api, command)
+                .await
+                .map(Some)
+                .map_err(|failure| failure.detail().to_owned());
+        }
+        // A new leader must first hear from the nodes.
+        if is_informed {
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + WATCH);
+            if !due.observation.may_create_database || Instant::now() >= deadline {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+/// A warning for each database that has had no connection.
+async fn unused_databases(api: &Api, id: ApplicationId) -> Vec<String> {
+    let sizes = services::sizes(id, &api.context).await;
+    api.replica.read(|state| {
+        let variables = state.applications().get(&id).map(|application| state.service_variables(application, application.current_version()));
+        let unused = sizes.iter().filter(|size| size.is_unused);
+        unused.map(|size| {
+            let own = variables.iter().flatten().filter(|(_, service)| service.as_str() == size.name.as_str());
+            let names: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
+            format!(
+                "the database `{}` has had no connection so far. Unless the application connects later, it does not use {}: `pm status {}` shows whether it writes to files instead",
+                size.name,
+                names.join(", "),
+                state.typed(id)
+            )
+        }).collect()
+    })
+}
