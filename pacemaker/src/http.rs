@@ -94,6 +94,7 @@ use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
 use node::tls::Tls;
+use pacemaker_core::protection::Policy;
 use pacemaker_raft::peer::Peers;
 use pacemaker_raft::{Proposer, Replica};
 use tokio::net::TcpListener;
@@ -124,7 +125,7 @@ use crate::http::endpoint::Route;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::fresh::ReadBarrier;
 use crate::http::protection::guard::{self, Guard};
-use crate::http::protection::policy::Policy;
+
 use crate::leader::Leader;
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::statistics::Rounds;
@@ -334,7 +335,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             add(dry_run_path(declared.path), handler.clone().layer(dry_run));
             handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::report));
         }
-        let (path, policy) = (declared.path, Policy::of(&declared));
+        let (path, policy) = (declared.path, declared.policy());
         if policy != Policy::Free {
             let guard = Guard {
                 api: Arc::clone(api),

@@ -4,7 +4,7 @@
 //! a request that may write to data ──► MakePoint, after backups if needed ──► the request
 //! one that would end the guarantee ──► AskApproval ──► Approve ──► the same request ──► UseApproval
 //! ```
-//! The API decides which requests are of which kind (`pacemaker/src/http/protection`). This file begins and ends a
+//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. This file begins and ends a
 //! protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a point.
 
 pub(crate) mod approvals;
@@ -13,6 +13,7 @@ mod changes;
 pub(crate) mod marks;
 mod plan;
 pub(crate) mod points;
+mod policy;
 
 use std::collections::BTreeSet;
 
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::changes::NeededPoint;
 pub use self::plan::{GapHandling, PointDepth, PointGap, PointPlan, PointRequest};
+pub use self::policy::{Policy, Subject};
 use crate::limits::PROTECTED_PERIOD;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;

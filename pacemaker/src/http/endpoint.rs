@@ -12,6 +12,7 @@ use common::api::{self, Access, AnyJson, Content, Endpoint, Form, Method, Octets
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, StatusCode};
 use pacemaker_console::LocalRead;
+use pacemaker_core::protection::{Policy, Subject};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -57,6 +58,14 @@ pub(crate) struct EndpointDeclaration {
     pub(crate) query: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) body: BodyShape,
     pub(crate) responses: Vec<ResponseSpec>,
+}
+
+impl EndpointDeclaration {
+    /// How protection applies to it. If no one has said that, it waits for an approver.
+    pub(crate) fn policy(&self) -> Policy {
+        Policy::declared(self.method, self.path, self.access)
+            .unwrap_or(Policy::Waits(Subject::Cluster))
+    }
 }
 
 /// One of an endpoint's answers, except for errors that all endpoints have in common.

@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use crate::http::endpoint::{BodyShape, EndpointDeclaration, ResponseSpec, Route};
 use crate::http::openapi::parameters::{canonical_name, describe_header, parameters};
-use crate::http::protection::policy::Policy;
+
 use crate::http::table::endpoints;
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(build);
@@ -134,7 +134,7 @@ fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) ->
         "responses": responses,
         "security": security,
     });
-    operation["x-protection"] = Policy::of(endpoint).name().into();
+    operation["x-protection"] = endpoint.policy().name().into();
     if endpoint.is_compared {
         let schema = generator.subschema_for::<DryRun>();
         operation["x-dry-run"] = json!({ "path": dry_run_path(endpoint.path), "schema": schema });

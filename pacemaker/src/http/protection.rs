@@ -1,10 +1,11 @@
 //! Protected applications: their endpoints, and the guard in front of all others.
 //!
-//! `policy` says how protection applies to each endpoint, and `guard` enforces that.
+//! The core's [`Policy`](pacemaker_core::protection::Policy) says how protection applies to each endpoint, and `guard`
+//! enforces that.
 
 pub(super) mod guard;
 mod points;
-pub(super) mod policy;
+
 mod request;
 
 use std::sync::Arc;

@@ -74,3 +74,21 @@ pub(crate) fn endpoints() -> Vec<Route> {
         .flat_map(|endpoints| endpoints())
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use pacemaker_core::protection::Policy;
+
+    #[test]
+    fn every_endpoint_says_how_protection_applies() {
+        for route in super::endpoints() {
+            let (method, path) = (route.declared.method, route.declared.path);
+
+            let policy = Policy::declared(method, path, route.declared.access);
+
+            assert!(policy.is_some(), "list {method} {path} in `POLICIES`");
+            let is_compared = policy == Some(Policy::Compared);
+            assert_eq!(is_compared, route.declared.is_compared, "{method} {path}");
+        }
+    }
+}

@@ -17,13 +17,13 @@ use http::HeaderValue;
 use http::header::LOCATION;
 use pacemaker_core::State;
 use pacemaker_core::command::{AskApproval, Command, UseApproval};
-use pacemaker_core::protection::{NeededPoint, PointDepth, PointRequest};
+use pacemaker_core::protection::{NeededPoint, PointDepth, PointRequest, Policy, Subject};
 use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
 
 use super::authored;
 use super::points::{PointMaker, PointOutcome};
-use super::policy::{Policy, Subject};
+
 use super::request::GuardedRequest;
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;

@@ -19,12 +19,12 @@ use common::user::UserName;
 use futures_util::{StreamExt as _, stream};
 use http::request::Parts;
 use pacemaker_core::State;
+use pacemaker_core::protection::Subject;
 use pacemaker_core::records::users::Scope;
 use reqwest::Url;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::policy::Subject;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Raw;
 use crate::http::runs::first_frame;

@@ -3,11 +3,9 @@
 use common::api::{self, Access, Endpoint};
 use common::rights::UserRole;
 
-use crate::http::endpoint::EndpointDeclaration;
-
 /// What must happen before a request to an endpoint is carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Policy {
+pub enum Policy {
     /// Nothing: it cannot harm the data of an application, or it only starts `pm`, whose own requests are guarded.
     Free,
     /// It may write to data, so it needs a point to return to.
@@ -22,7 +20,7 @@ pub(crate) enum Policy {
 
 /// What a request must be about to need an approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub enum Subject {
     /// A protected application, or its managed server.
     Application,
     /// Fewer or rarer backups of one.
@@ -141,53 +139,46 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
 ];
 
 impl Policy {
-    /// The policy of an endpoint.
-    pub(crate) fn of(endpoint: &EndpointDeclaration) -> Self {
-        Self::declared(endpoint).unwrap_or(Self::Waits(Subject::Cluster))
+    /// The policy of an endpoint; none if it must be listed, but is not.
+    #[must_use]
+    pub fn declared(method: &str, path: &str, access: Access) -> Option<Self> {
+        let listed = Self::listed().find(|(_, endpoint)| *endpoint == (method, path));
+        listed.map(|(policy, _)| policy).or_else(|| {
+            if matches!(access, Access::Public | Access::Peer | Access::Renewal) {
+                // No token is used there.
+                Some(Self::Free)
+            } else if matches!(access, Access::Node | Access::Roles(_)) {
+                // An administrator who acts as a node has its power.
+                Some(Self::Waits(Subject::Cluster))
+            } else {
+                // What only administrators may read can be a key.
+                (method == "GET" && !matches!(access, Access::User(UserRole::Admin)))
+                    .then_some(Self::Free)
+            }
+        })
     }
 
-    fn declared(endpoint: &EndpointDeclaration) -> Option<Self> {
-        let mut all = POLICIES.iter();
-        let listed =
-            all.find(|(_, endpoints)| endpoints.contains(&(endpoint.method, endpoint.path)));
-        listed
-            .map(|(policy, _)| *policy)
-            .or_else(|| match endpoint.access {
-                // No token is used there.
-                Access::Public | Access::Peer | Access::Renewal => Some(Self::Free),
-                // An administrator who acts as a node has its power.
-                Access::Node | Access::Roles(_) => Some(Self::Waits(Subject::Cluster)),
-                // What only administrators may read can be a key.
-                Access::User(UserRole::Admin) => None,
-                _ => (endpoint.method == "GET").then_some(Self::Free),
-            })
+    /// The listed endpoints, each with its policy, method and path.
+    pub fn listed() -> impl Iterator<Item = (Self, (&'static str, &'static str))> {
+        POLICIES
+            .iter()
+            .flat_map(|(policy, endpoints)| endpoints.iter().map(|endpoint| (*policy, *endpoint)))
+    }
+
+    /// True if a request may be carried out after a point has been made, without an approver.
+    #[must_use]
+    pub const fn makes_points(self) -> bool {
+        matches!(self, Self::Writes | Self::Defines | Self::Compared)
     }
 
     /// Its name in the OpenAPI document.
-    pub(crate) const fn name(self) -> &'static str {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Free => "none",
             Self::Writes | Self::Defines => "point",
             Self::Compared => "point_and_approval_of_warnings",
             Self::Waits(_) => "approval",
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_endpoint_says_how_protection_applies() {
-        for route in crate::http::table::endpoints() {
-            let (method, path) = (route.declared.method, route.declared.path);
-
-            let policy = Policy::declared(&route.declared);
-
-            assert!(policy.is_some(), "list {method} {path} in `POLICIES`");
-            let is_compared = policy == Some(Policy::Compared);
-            assert_eq!(is_compared, route.declared.is_compared, "{method} {path}");
         }
     }
 }
