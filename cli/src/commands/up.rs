@@ -167,8 +167,12 @@ async fn set_up(
     let hostname = names::configure(connection, &servers[0], arguments).await?;
     let is_complete = match restore {
         Some(restore) => {
-            let is_complete = restore.recover_data(connection, servers).await?;
+            let is_complete = restore.recover_data(connection).await?;
             revoke_restore_tokens(&login).await?;
+            // This comes last, because the command can be repeated only until then.
+            for server in servers.iter().filter(|_| is_complete) {
+                server.run_step::<()>(&Step::EndRestore)?;
+            }
             is_complete
         }
         None => true,

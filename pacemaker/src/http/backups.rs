@@ -100,9 +100,19 @@ async fn upload(
     let digest = command.content.digest.clone();
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
     let number = api.read(|state| {
-        let retained = state.backups_of(application, &service)?.kept.iter();
-        let matching = retained.filter(|backup| backup.content.digest == digest);
-        matching.map(|backup| backup.number).max()
+        let backups = state.backups_of(application, &service)?;
+        let matching = backups
+            .kept
+            .iter()
+            .filter(|backup| backup.content.digest == digest);
+        // A command that is repeated after an interruption joins the restore that it has begun.
+        let source = backups.wanted.as_ref().and_then(|order| order.source());
+        let running = matching
+            .clone()
+            .find(|backup| source.is_some_and(|source| source.number == backup.number));
+        running
+            .or_else(|| matching.max_by_key(|backup| backup.number))
+            .map(|backup| backup.number)
     });
     let number = number.ok_or_else(|| deleted(&service))?;
     Ok(Json(BackupUploaded { number }))

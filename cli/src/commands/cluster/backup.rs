@@ -151,7 +151,17 @@ async fn download(
             "it is not a regular file",
         ));
     }
-    let mut partial = tempfile::NamedTempFile::new_in(directory).map_err(failed)?;
+    // The name is always the same, so that a later run removes the keys that an interrupted one has left there.
+    let name = format!(
+        ".{}.partial",
+        path.file_name().unwrap_or_default().display()
+    );
+    host::remove_if_present(&directory.join(&name)).map_err(failed)?;
+    let partial = tempfile::Builder::new()
+        .prefix(&name)
+        .rand_bytes(0)
+        .tempfile_in(directory);
+    let mut partial = partial.map_err(failed)?;
     let omissions = services::prepare(connection, arguments).await?;
     let chunks = connection.client.stream(&DOWNLOAD, (), None).await;
     let mut chunks = pin!(chunks.map_err(connection.failed(&action))?);
@@ -212,7 +222,8 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     services::prepare(connection, arguments).await?;
     connection.change(&CREATE, (), &request, ACTION).await?;
     follow(connection).await?;
-    if should_prompt
+    // The run that has set the passphrase and the schedule may have been interrupted.
+    if (should_prompt || arguments.every.is_some())
         && let Some(BucketAddress {
             url,
             endpoint,

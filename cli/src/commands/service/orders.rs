@@ -126,7 +126,7 @@ pub(crate) async fn follow(
     }
 }
 
-pub(super) async fn wait_until(
+pub(crate) async fn wait_until(
     connection: &Connection,
     ServiceRef {
         application,

@@ -169,7 +169,7 @@ async fn import_staged(
     let import = (application, service, started.number);
     let key = idempotency_key()?;
     if let Err(error) = loaded {
-        // If this fails as well, the next import deletes it.
+        // If this fails as well, an import or a restore deletes it after ten days.
         let abandoned = client.change(&imports::ABANDON, import, &(), Some(&key));
         abandoned.await.unwrap_or_default();
         return Err(error);

@@ -171,11 +171,7 @@ impl Restore {
 
     /// Removes the old nodes, and restores every service whose data is missing then. Returns false if one could not be
     /// restored. Otherwise, the restore is over, and cannot be continued by mistake.
-    pub(super) async fn recover_data(
-        &self,
-        connection: &Connection,
-        servers: &[Server<'_>],
-    ) -> CommandResult<bool> {
+    pub(super) async fn recover_data(&self, connection: &Connection) -> CommandResult<bool> {
         // The bucket may have got another key since the backup.
         let request = BucketRequest {
             bucket: self.checked.bucket.clone(),
@@ -198,9 +194,7 @@ impl Restore {
         }
         let is_complete =
             services::restore_missing(connection, self.checked.backup.created_at()).await?;
-        for server in servers.iter().filter(|_| is_complete) {
-            server.run_step::<()>(&Step::EndRestore)?;
-        }
+
         if is_complete && let Err(error) = resume_backups(connection).await {
             connection.warn(format!(
                 "could not back up the restored cluster: {}",

@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::commands::deploy::Deployment;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
+use crate::connection::queue::wait_for;
 use crate::error::{CommandError, CommandResult};
 
 pub(super) const ACTION: &str = "run a trial instance";
@@ -83,8 +84,15 @@ impl Trial {
 
 /// Deletes the application, if it exists and is ours.
 pub(super) async fn delete(connection: &Connection) -> CommandResult {
-    let Some(application) = connection.application_if_any(TRIAL_APPLICATION).await? else {
-        return Ok(());
+    let application = loop {
+        let Some(application) = connection.application_if_any(TRIAL_APPLICATION).await? else {
+            return Ok(());
+        };
+        // An interrupted check may still be deploying or deleting it.
+        match application.job.zip(application.name.parse().ok()) {
+            Some((job, name)) => wait_for(connection, &name, job).await?,
+            None => break application,
+        }
     };
     let mut types = application
         .versions

@@ -11,8 +11,7 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::ACTION;
-use crate::commands::service::orders::RestoreTarget;
-use crate::commands::service::orders::ServiceRef;
+use crate::commands::service::orders::{RestoreTarget, ServiceRef, wait_until};
 use crate::commands::service::{describe_restore, follow_order, order_restore};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
@@ -29,6 +28,27 @@ struct LostService<'a> {
     service: &'a ServiceView,
 }
 
+/// Waits for the restores of an interrupted run. Another order would be refused, or replace their data with older data.
+async fn wait_for_earlier_run(connection: &Connection) -> CommandResult {
+    let applications = connection.client.applications(None, None).await;
+    for application in applications.map_err(connection.failed(ACTION))? {
+        let own = application
+            .services
+            .iter()
+            .filter(|service| service.of.is_none());
+        for service in
+            own.filter(|service| service.missing.is_some() && service.under_way.is_some())
+        {
+            let service = ServiceRef::new(application.id, &service.name);
+            wait_until(connection, service, ACTION, |service| {
+                service.under_way.is_none()
+            })
+            .await?;
+        }
+    }
+    Ok(())
+}
+
 /// Restores every service whose data is missing, in a cluster whose backup was `backup_time` then. Returns false if one could
 /// not be restored.
 pub(super) async fn restore_missing(
@@ -40,6 +60,7 @@ pub(super) async fn restore_missing(
         local(backup_time),
         ago(backup_time)
     ));
+    wait_for_earlier_run(connection).await?;
     let client = &connection.client;
     let found = tokio::try_join!(
         client.applications(None, None),
