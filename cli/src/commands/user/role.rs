@@ -13,9 +13,11 @@ use crate::error::CommandResult;
 pub(super) const ROLES_HELP: &str = "\
 Roles, each with the rights of those above it:
   viewer     see states, logs and explanations
-  developer  deploy, scale, restart, run crons
+  developer  deploy, scale, restart, run crons, read secrets
   operator   delete applications, create workspaces, drain and remove machines
-  admin      invite people, create tokens, add machines";
+  admin      invite people, add machines
+
+Every role can create tokens with its own rights, or fewer.";
 
 /// Arguments of `pm user role`.
 #[derive(Debug, Args)]
