@@ -78,6 +78,25 @@ async fn return_to_point(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, ReturnRequest>,
 ) -> ApiResult<JobStarted> {
+    let services = api.read(|state| {
+        let points = &state
+            .applications()
+            .get(&call.path)?
+            .protection
+            .as_ref()?
+            .points;
+        let point = points
+            .iter()
+            .find(|point| point.number == call.body.point)?;
+        (!call.body.no_data).then(|| point.services.clone())
+    });
+    for (service, _) in services
+        .iter()
+        .flatten()
+        .filter(|(_, backup)| backup.is_none())
+    {
+        super::recovery::complete_archive(&api, call.path, service).await?;
+    }
     let command = Command::ReturnToPoint(ReturnToPoint {
         application: call.path,
         point: call.body.point,

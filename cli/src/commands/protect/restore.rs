@@ -99,10 +99,14 @@ impl Restore<'_> {
             typed_application(self.application),
             self.point.data_at.unwrap_or(self.point.at),
         );
-        let back =
-            present.map(|point| format!("`{}` brings it back, and ", point.undo_command(&typed)));
+        let back = present.map(|point| {
+            format!(
+                ", and `{}` returns to the moment before this restore",
+                point.undo_command(&typed)
+            )
+        });
         format!(
-            "Restored point {number} of `{name}`: {}.\nWhat was written from {} until now is set aside for a week: {}`pm service show {typed}` lists it.",
+            "Restored point {number} of `{name}`: {}.\nWhat was written from {} until now is set aside for a week: `pm service show {typed}` lists it{}.",
             self.point,
             local(from),
             back.unwrap_or_default()

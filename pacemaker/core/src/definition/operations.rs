@@ -127,14 +127,6 @@ impl Definition {
     /// A preview after what it gets from its original has changed. Its own changes win.
     #[must_use]
     pub fn following(self, old: &Self, new: Self) -> Self {
-        let AccessRules {
-            networks,
-            passwords,
-            login,
-            blocked,
-            open_paths,
-            preflights,
-        } = self.access;
         Self {
             code: self.code,
             overrides: follow_each(self.overrides, &old.overrides, new.overrides),
@@ -143,14 +135,7 @@ impl Definition {
             services: add_services(self.services, new.services),
             keep: union(self.keep, new.keep),
             domains: self.domains,
-            access: AccessRules {
-                networks: follow(networks, &old.access.networks, new.access.networks),
-                passwords: follow_each(passwords, &old.access.passwords, new.access.passwords),
-                login: follow(login, &old.access.login, new.access.login),
-                blocked: follow(blocked, &old.access.blocked, new.access.blocked),
-                open_paths: follow(open_paths, &old.access.open_paths, new.access.open_paths),
-                preflights: follow(preflights, &old.access.preflights, new.access.preflights),
-            },
+            access: follow_access(self.access, &old.access, new.access),
             maintenance: self.maintenance,
             error_pages: follow_each(self.error_pages, &old.error_pages, new.error_pages),
             crons: self.crons,
@@ -158,6 +143,29 @@ impl Definition {
             channels: self.channels,
             repository: self.repository,
             previews: self.previews,
+            stopped: self.stopped,
+        }
+    }
+
+    /// The definition with the rules that users have changed while a job ran, which has made `present` from `old`.
+    #[must_use]
+    pub(crate) fn with_changes(self, old: &Self, present: Self) -> Self {
+        Self {
+            code: self.code,
+            overrides: self.overrides,
+            variables: self.variables,
+            quantities: self.quantities,
+            services: self.services,
+            keep: self.keep,
+            domains: follow_each(present.domains, &old.domains, self.domains),
+            access: follow_access(present.access, &old.access, self.access),
+            maintenance: follow(present.maintenance, &old.maintenance, self.maintenance),
+            error_pages: follow_each(present.error_pages, &old.error_pages, self.error_pages),
+            crons: follow_each(present.crons, &old.crons, self.crons),
+            drains: follow(present.drains, &old.drains, self.drains),
+            channels: follow(present.channels, &old.channels, self.channels),
+            repository: follow(present.repository, &old.repository, self.repository),
+            previews: follow(present.previews, &old.previews, self.previews),
             stopped: self.stopped,
         }
     }
@@ -224,6 +232,17 @@ fn add_services(own: Vec<ServiceSpec>, mut others: Vec<ServiceSpec>) -> Vec<Serv
 
 fn follow<T: PartialEq>(own: T, old: &T, new: T) -> T {
     if own == *old { new } else { own }
+}
+
+fn follow_access(own: AccessRules, old: &AccessRules, new: AccessRules) -> AccessRules {
+    AccessRules {
+        networks: follow(own.networks, &old.networks, new.networks),
+        passwords: follow_each(own.passwords, &old.passwords, new.passwords),
+        login: follow(own.login, &old.login, new.login),
+        blocked: follow(own.blocked, &old.blocked, new.blocked),
+        open_paths: follow(own.open_paths, &old.open_paths, new.open_paths),
+        preflights: follow(own.preflights, &old.preflights, new.preflights),
+    }
 }
 
 fn follow_each<K: Ord, V: PartialEq>(

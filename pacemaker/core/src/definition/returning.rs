@@ -54,7 +54,7 @@ impl State {
     }
 
     /// The release that runs a definition; none if the current one does. Nothing of today's workspace is added to it.
-    fn release_for(
+    pub(crate) fn release_for(
         &self,
         application: &Application,
         wanted: &Definition,
@@ -165,6 +165,14 @@ impl State {
                     .is_some_and(|current| current.get(*key) != Some(*value))
         });
         effects.extend(revived.map(|(key, _)| revived_secret(key, "")));
+        let running = application
+            .current_version()
+            .map(|version| &version.workspace_secrets);
+        let of_workspace = wanted.code.iter().flat_map(|code| &code.workspace_secrets);
+        let revived = of_workspace.filter(|(name, value)| {
+            running.is_some_and(|running| running.get(*name) != Some(*value))
+        });
+        effects.extend(revived.map(|(name, _)| revived_secret(name.as_str(), "")));
         effects
     }
 }

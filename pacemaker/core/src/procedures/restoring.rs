@@ -124,6 +124,18 @@ impl State {
 }
 
 impl Transition<'_> {
+    /// Aborts the jobs that are about to replace data of an application, because they would overwrite a later restore.
+    pub(super) fn abort_restores_into(&mut self, id: ApplicationId) {
+        let is_pending = |work: &Work| matches!(work, Work::Restore(work) if work.target.application == id && work.copy.is_none());
+        let pending = self
+            .state
+            .procedures
+            .iter()
+            .filter(|(_, procedure)| is_pending(&procedure.work));
+        for job in Vec::from_iter(pending.map(|(job, _)| *job)) {
+            self.abort_procedure(job).unwrap_or(Outcome::Done);
+        }
+    }
     pub(super) fn advance_restore(
         &mut self,
         job: JobId,

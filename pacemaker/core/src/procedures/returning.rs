@@ -67,6 +67,9 @@ impl LogCommand for ReturnToPoint {
         let stopped = is_missing.then_some(Stopped::All);
         change.define_as_point(id, &work, stopped)?;
         change.stop_other_releases(id);
+        if !work.sources.is_empty() {
+            change.abort_restores_into(id);
+        }
         let mut steps = vec![StepName::Promote];
         if !work.sources.is_empty() {
             steps.push(StepName::Restore);
@@ -134,6 +137,12 @@ impl ReturnToPoint {
                 state.backup(application.id, service, *backup)?;
             }
         }
+        // Its release would wait for ever.
+        if !sources.is_empty() || state.release_for(application, &wanted)?.is_some() {
+            let used = wanted.code.iter().flat_map(|code| &code.spec.services);
+            let mut unrestored = used.filter(|service| !sources.contains_key(&service.name));
+            unrestored.try_for_each(|service| state.check_not_lost(application, &service.name))?;
+        }
         Ok(Return {
             point: self.point,
             at: point.at,
@@ -153,6 +162,18 @@ impl State {
             return None;
         };
         Some((work.point, !work.sources.is_empty()))
+    }
+
+    /// The definition of an application, without the stop that a return ends by itself.
+    pub(crate) fn lasting_definition(&self, application: &Application) -> Definition {
+        let mut definition = self.definition_of(application);
+        let procedure = application
+            .procedure
+            .and_then(|job| self.procedures.get(&job));
+        if let Some(Work::Return(work)) = procedure.map(|procedure| &procedure.work) {
+            definition.stopped = work.wanted.stopped;
+        }
+        definition
     }
 
     /// The data of a service that a job has replaced.
@@ -220,6 +241,7 @@ impl Transition<'_> {
                     failure.message
                 );
                 self.add_notice(job, &text);
+                self.adopt_changes(id, work)?;
                 self.define_as_point(id, work, Some(Stopped::All))?;
             }
             (ReturnStage::Defining | ReturnStage::DefiningStopped, None) => {
@@ -230,8 +252,8 @@ impl Transition<'_> {
             }
             (ReturnStage::Recovering, None) => self.restore_point(job, id, work)?,
             (ReturnStage::Restoring, None) => self.resume(job, id, work)?,
-            (ReturnStage::Starting, failure) => return Ok(Progress::Ended(failure)),
-            (ReturnStage::Restoring, Some(failure)) => {
+            (ReturnStage::Starting, None) => return Ok(Progress::Ended(None)),
+            (ReturnStage::Restoring | ReturnStage::Starting, Some(failure)) => {
                 wait_until(self.state.find_application(id)?.orders().next().is_none())?;
                 (work.stage, work.cause) = (ReturnStage::RevertingData, Some(failure));
                 let replaced = work.sources.keys().filter_map(|service| {
@@ -272,6 +294,17 @@ impl Transition<'_> {
             ..work.wanted.clone()
         };
         self.reinstate(id, &wanted, format!("returned to point {}", work.point))
+    }
+
+    /// Gives both definitions of a return the rules that users have changed since it began, such as a new password.
+    fn adopt_changes(&self, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
+        let present = self.state.definition_of(self.state.find_application(id)?);
+        work.before = work
+            .before
+            .clone()
+            .with_changes(&work.wanted, present.clone());
+        work.wanted = work.wanted.clone().with_changes(&work.wanted, present);
+        Ok(())
     }
 
     /// Replays one archive after the other, and then restores all backups.
@@ -372,6 +405,7 @@ impl Transition<'_> {
     }
 
     fn revert_definition(&mut self, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
+        self.adopt_changes(id, work)?;
         // A release that waits for missing data would never start.
         if let Some(job) = self.state.find_application(id)?.job {
             self.end_and_undo(job, None);

@@ -82,7 +82,7 @@ impl MakePoint {
     ) -> Result<(), Rejection> {
         let (state, id, at) = (&*change.state, self.request.application, change.now());
         let application = state.find_application(id)?;
-        let definition = state.definition_of(application);
+        let definition = state.lasting_definition(application);
         let uncovered = state.services_without_backups(application);
         let backups = plan
             .services

@@ -22,7 +22,7 @@ use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
 
 use super::authored;
-use super::points::{PointMaker, PointOutcome};
+use super::points::{PointMaker, PointOutcome, prepare_together};
 
 use super::request::GuardedRequest;
 use crate::auth::random::random_key;
@@ -189,6 +189,9 @@ impl Guard {
             if let Some(reason) = maker.reason_to_wait() {
                 needs.wait_because(maker.request.application, reason);
             }
+        }
+        if needs.approval.is_none() || is_approved {
+            prepare_together(&self.api, &makers).await?;
         }
         let mut points = Vec::new();
         for maker in &makers {

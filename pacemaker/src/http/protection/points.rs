@@ -145,7 +145,7 @@ impl PointMaker<'_> {
         let point = points
             .iter()
             .rfind(|point| point.before.iter().any(is_own))
-            .or(points.last())?;
+            .or_else(|| points.last())?;
         let command = point.undo_command(&state.typed(id));
         let scope = if !point.is_setting {
             point.to_string()
@@ -156,6 +156,32 @@ impl PointMaker<'_> {
         };
         Some(format!("to undo this: `{command}` ({scope})"))
     }
+}
+
+/// Waits for the backups of all points of a request. If one were recorded before the others are ready, the repeated
+/// request would need it again, with new backups.
+pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> ApiResult<()> {
+    if makers.len() < 2
+        || makers
+            .iter()
+            .any(|maker| maker.is_stream || !maker.owns_definition())
+    {
+        return Ok(());
+    }
+    let (mut changes, deadline) = (api.replica.changes(), Instant::now() + BACKUP_WAIT);
+    for request in makers.iter().map(|maker| maker.request.clone()) {
+        api.propose(Command::MakePoint(MakePoint {
+            request,
+            before: None,
+        }))
+        .await?;
+    }
+    while !makers.iter().all(|maker| maker.plan().is_ready()) {
+        if timeout_at(deadline, changes.changed()).await.is_err() {
+            return Err(pending("waiting for backups, as points to return to"));
+        }
+    }
+    Ok(())
 }
 
 fn pending(text: &str) -> Failure {
