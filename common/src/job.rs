@@ -230,7 +230,8 @@ impl Job {
     /// True for a deployment that stops the application and backs it up.
     #[must_use]
     pub fn is_safe_update(&self) -> bool {
-        self.kind == JobKind::Deploy && self.steps.iter().any(|step| step.name == StepName::BackUp)
+        matches!(self.kind, JobKind::Deploy | JobKind::Rollback)
+            && self.steps.iter().any(|step| step.name == StepName::BackUp)
     }
 
     /// What remains of a job that was not completed, in words.
@@ -244,8 +245,6 @@ impl Job {
             "its changes remain, and it is not run again automatically"
         } else if self.application == CLUSTER {
             "the instances that have moved stay where they are"
-        } else if self.point.is_some() && has_started(StepName::Start) {
-            "the point is restored, but the application has not started"
         } else if self.point.is_some() {
             "the application has the definition and the data that it had"
         } else if self.kind.is_about_data() {

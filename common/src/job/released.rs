@@ -8,15 +8,17 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::{Job, JobFailure, JobKind, StepName};
 
 /// Each later step, with a kind of job that has it, and its released name there.
-const RELEASED_NAMES: [(StepName, JobKind, StepName); 8] = [
+const RELEASED_NAMES: [(StepName, JobKind, StepName); 10] = [
     (StepName::BackUp, JobKind::Backup, StepName::Services),
     (StepName::BackUp, JobKind::Delete, StepName::Package),
     (StepName::BackUp, JobKind::Deploy, StepName::Package),
+    (StepName::BackUp, JobKind::Rollback, StepName::Package),
     (StepName::BackUp, JobKind::Restore, StepName::Package),
     (StepName::Restore, JobKind::Restore, StepName::Services),
     (StepName::Restore, JobKind::Deploy, StepName::Stop),
     (StepName::Move, JobKind::Move, StepName::Services),
     (StepName::Observe, JobKind::Deploy, StepName::Run),
+    (StepName::Observe, JobKind::Rollback, StepName::Run),
 ];
 
 fn released_name(kind: JobKind, step: StepName) -> StepName {
@@ -80,7 +82,7 @@ mod tests {
         json!({
             "id": 1, "kind": kind, "application": 1, "version": 1, "version_number": 1, "state": "failed",
             "created": 0, "finished": null, "steps": Vec::from_iter(steps.iter().map(step)),
-            "failure": JobFailure::new(steps[0], "code", String::new()),
+            "failure": JobFailure::new(*steps.first().unwrap(), "code", String::new()),
         })
     }
 
@@ -91,7 +93,7 @@ mod tests {
 
             let job: Job = serde_json::from_value(written.clone()).unwrap();
 
-            assert_eq!(job.steps[0].name, step);
+            assert_eq!(job.steps.first().unwrap().name, step);
             assert_eq!(job.failure.as_ref().unwrap().step, step);
             assert_eq!(json!(job), written);
         }

@@ -76,12 +76,17 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::Services, JobKind::Delete) => &services::Remove,
         (StepName::Services, _) => &services::Provide,
         (StepName::BackUp, JobKind::Delete) => &services::BackUp,
-        (StepName::BackUp, _) => &services::BackUpFirst,
+        (StepName::BackUp, JobKind::Deploy) => &services::BackUpFirst,
         (StepName::Run, _) => &run::Run,
         (StepName::Observe, _) => &switch::Observe,
-        (StepName::Source | StepName::Manifest | StepName::Package | StepName::Move, _) => {
-            &NoOpStep
-        }
+        (
+            StepName::Source
+            | StepName::Manifest
+            | StepName::Package
+            | StepName::BackUp
+            | StepName::Move,
+            _,
+        ) => &NoOpStep,
     }
 }
 

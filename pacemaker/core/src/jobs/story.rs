@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 /// The most findings of a job. A first start with its corrections and its visit rarely has five.
 const FINDINGS_MAX: usize = 16;
+/// The most that a client may set. Pacemakers of protocol version 5 apply this limit too.
+const SET_FINDINGS_MAX: usize = 8;
 
 impl State {
     /// The stored story, with what is only known now: the application's URL, and the effects of an automatic rollback.
@@ -110,7 +112,7 @@ impl LogCommand for SetFindings {
         let findings = self
             .findings
             .iter()
-            .take(FINDINGS_MAX)
+            .take(SET_FINDINGS_MAX)
             .map(|item| PlanItem {
                 kind: item.kind,
                 ..PlanItem::notice(truncate(&item.text, MESSAGE_MAX_BYTES))
