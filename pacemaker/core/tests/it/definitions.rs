@@ -6,14 +6,18 @@
 mod deployments;
 mod differences;
 mod documents;
+mod first_start;
 mod generators;
 mod overrides;
+mod points;
 mod previews;
 mod properties;
 mod requests;
 mod retries;
+mod returns;
 mod risks;
 mod stopping;
+mod undo;
 mod untouched;
 mod watches;
 
@@ -30,12 +34,14 @@ use common::node::Role;
 use common::time::Span;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
-    Command, CreateWorkspace, Outcome, RecordBackup, RecordServices, RegisterNode, Rejection,
+    Command, CreateWorkspace, Outcome, RecordBackup, RecordLoaded, RecordServices, RegisterNode,
+    Rejection,
 };
 use pacemaker_core::data::DueBackup;
 use pacemaker_core::definition::Baseline;
 use pacemaker_core::records::applications::Application;
-use pacemaker_core::records::backups::BackupLocation;
+use pacemaker_core::records::backups::orders::OrderStage;
+use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_core::records::definitions::Definition;
 
 use crate::generators::node;
@@ -153,6 +159,7 @@ fn processes(world: &World, workspace: &str, of: &str) -> BTreeSet<(InstanceId, 
 
 /// Applies a command, and returns the comparison of the API's response. A refusal must leave no trace.
 fn submit(world: &mut World, command: &Command) -> Result<(Outcome, Vec<Difference>), Rejection> {
+    points::make_points_before(world, command);
     let (before, mut baselines) = (world.state.clone(), Vec::new());
     Baseline::record(&mut baselines, &before, command);
     let result = world.apply(command);
@@ -225,33 +232,62 @@ fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
             "stuck: {:#?}",
             world.state.jobs(None, None, 3)
         );
-        for due in world.state.wanted_backups() {
-            end_order(world, due, None);
-        }
-        for work in world.state.service_work(Generation(0)) {
-            let record = RecordServices {
-                job: work.job,
-                credentials: service_credentials(&work.services),
-            };
-            world.apply(&Command::RecordServices(record)).unwrap();
-        }
-        world.step();
+        serve(world);
+    }
+}
+
+/// One step of the cluster and of its providers.
+fn serve(world: &mut World) {
+    for due in world.state.wanted_backups() {
+        advance_order(world, due);
+    }
+    for work in world.state.service_work(Generation(0)) {
+        let record = RecordServices {
+            job: work.job,
+            credentials: service_credentials(&work.services),
+        };
+        world.apply(&Command::RecordServices(record)).unwrap();
+    }
+    world.step();
+}
+
+/// A restore loads its data first, and replaces the live data when its set is ready.
+fn advance_order(world: &mut World, due: DueBackup) {
+    if due.order.replaces_data() && due.order.stage.is_none() {
+        world
+            .apply(&Command::RecordLoaded(RecordLoaded::of(&due)))
+            .unwrap();
+    } else if due.order.stage != Some(OrderStage::Loaded) {
+        end_order(world, due, None);
     }
 }
 
 fn end_order(world: &mut World, due: DueBackup, failure: Option<&str>) {
-    let backup = due
+    let service = (due.application, due.service.clone());
+    let rows = world.rows.get(&service).cloned().unwrap_or_default();
+    let content = world.upload(&format!("backup of {rows:?}"));
+    world.backed_up_rows.insert(content.digest.clone(), rows);
+    let source = due
         .order
-        .restore
-        .is_none()
-        .then(|| (world.upload("backup"), BackupLocation::Pacemakers));
+        .source()
+        .filter(|_| due.order.replaces_data() && failure.is_none());
+    let location = source.map_or(BackupLocation::Pacemakers, |source| {
+        let restored = world.backed_up_rows[&source.content.digest].clone();
+        world.rows.insert(service, restored);
+        BackupLocation::Beside {
+            order: due.order.order,
+            is_part: false,
+        }
+    });
     let record = RecordBackup {
         application: due.application,
         service: due.service,
         order: due.order.order,
-        outcome: failure.map_or(Ok(backup), |reason| Err(reason.to_owned())),
+        outcome: failure.map_or(Ok(Some((content, location))), |reason| {
+            Err(reason.to_owned())
+        }),
         restored_size: None,
-        reading: None,
+        reading: (!due.order.replaces_data()).then(|| *BackupReadInfo::dated(world.now)),
     };
     world.apply(&Command::RecordBackup(record)).unwrap();
 }

@@ -29,7 +29,7 @@ mod notified_endings;
 mod packages;
 mod placement;
 mod policies;
-mod protection;
+pub(crate) mod protection;
 mod reach;
 mod recovery;
 mod releases;

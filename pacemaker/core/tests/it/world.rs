@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::VersionSpec;
 use common::assignment::Report;
+use common::digest::Digest;
 use common::id::{
-    ApplicationId, Generation, InstanceId, JobId, NodeId, VersionNumber, WorkspaceStub,
+    ApplicationId, Generation, InstanceId, JobId, NodeId, ServiceName, VersionNumber, WorkspaceStub,
 };
 use common::job::{Job, JobState};
 use common::node::Role;
@@ -84,6 +85,10 @@ pub(crate) struct World {
     pub(crate) late_plans: Vec<Proposal>,
     /// Instances whose process was ended because its assignment said so.
     pub(crate) stopped_by_platform: BTreeSet<InstanceId>,
+    /// The rows in the data of each service.
+    pub(crate) rows: BTreeMap<(ApplicationId, ServiceName), Vec<u64>>,
+    /// The rows in each backup.
+    pub(crate) backed_up_rows: BTreeMap<Digest, Vec<u64>>,
     pub(crate) is_traced: bool,
     index: u64,
     packages: u64,
@@ -120,6 +125,8 @@ impl World {
             stale_plans: 0,
             late_plans: Vec::new(),
             stopped_by_platform: BTreeSet::new(),
+            rows: BTreeMap::new(),
+            backed_up_rows: BTreeMap::new(),
             is_traced: false,
             index: 0,
             packages: 0,
@@ -165,14 +172,19 @@ impl World {
         id
     }
 
+    /// The time and the index of the next command.
+    pub(crate) const fn next_context(&self) -> ApplyContext {
+        ApplyContext {
+            now: self.now,
+            index: Generation(self.index + 1),
+        }
+    }
+
     /// Applies a command as the log would, and checks that the state is sound.
     pub(crate) fn apply(&mut self, command: &Command) -> Result<Outcome, Rejection> {
+        let ctx = self.next_context();
         self.index += 1;
         self.trace(|| format!("#{} {command:?}", self.index));
-        let ctx = ApplyContext {
-            now: self.now,
-            index: Generation(self.index),
-        };
         let result = self.state.apply(command, &ctx);
         let violations = self.state.invariants();
         assert!(violations.is_empty(), "after {command:?}: {violations:#?}");

@@ -19,10 +19,10 @@ use crate::world::World;
 
 const WORKSPACES: [&str; 3] = [DEFAULT, LIVE, PREVIEW];
 
-type Attempt = fn(&mut World, &str) -> Result<(), Rejection>;
+pub(super) type Attempt = fn(&mut World, &str) -> Result<(), Rejection>;
 
 /// The operations, in an order in which each finds what it needs.
-const OPERATIONS: [(&str, Attempt); 18] = [
+pub(super) const OPERATIONS: [(&str, Attempt); 18] = [
     ("preview", preview),
     ("set", set),
     ("env", env),

@@ -203,7 +203,8 @@ fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
             .wanted_backups()
             .remove(0)
             .order
-            .restore
+            .source()
+            .cloned()
             .unwrap();
         super::lost_data::record_outcome(world, Err("only a look".to_owned()));
         (source.place, source.at)

@@ -15,7 +15,7 @@ use super::lost_data::{SHOP, lose_node, shop};
 use super::users::{invite, invited, log_in};
 use crate::world::World;
 
-pub(super) fn protect(world: &mut World, application: ApplicationId) {
+pub(crate) fn protect(world: &mut World, application: ApplicationId) {
     world.apply(&invite("laura", None)).unwrap();
     let login = log_in("laura", "session", invited("laura"), Some("hash"));
     world.apply(&login).unwrap();

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::id::NodeId;
+use common::id::{JobId, NodeId};
+use common::job::JobState;
 use common::node::Role;
-use pacemaker_core::command::{Command, MoveInstance};
+use pacemaker_core::command::{AbortJob, Command, MoveInstance, Rebalance};
 use pacemaker_core::instances::MoveProgress;
 
 use crate::world::{Behaviour, World};
 
-use super::{MAIN, hello};
+use super::{MAIN, hello, job_of};
 
 /// Adds nodes, and waits until they have reported.
 fn add_nodes(world: &mut World, numbers: &[u64]) {
@@ -191,4 +192,58 @@ fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
                 && world.state.move_progress(instance) == MoveProgress::Moved
         },
     );
+}
+
+/// Five instances on one of three nodes, and the job that spreads them.
+fn rebalancing() -> (World, JobId) {
+    let mut world = World::new(76, 1);
+    world.deploy_ok(&hello(5));
+    add_nodes(&mut world, &[2, 3]);
+    let command = Command::Rebalance(Rebalance { moves: 3 });
+    let job = job_of(&world.apply(&command).unwrap());
+    assert_eq!(
+        job_of(&world.apply(&command).unwrap()),
+        job,
+        "it is safe to repeat"
+    );
+    (world, job)
+}
+
+/// One step of the cluster and of the leader's duty, in which no backend may be missing.
+fn rebalance(world: &mut World) {
+    if let Some(next) = world.state.continue_rebalancing(&world.reports) {
+        world.apply(&Command::ContinueRebalancing(next)).unwrap();
+    }
+    world.step();
+    assert!(world.state.routes().lookup(MAIN).unwrap().backends.len() >= 5);
+}
+
+#[test]
+fn rebalancing_ends_whenever_it_is_aborted_or_its_leader_changes() {
+    for (is_aborted, steps) in (0..280)
+        .step_by(40)
+        .flat_map(|steps| [(false, steps), (true, steps)])
+    {
+        let (mut world, job) = rebalancing();
+        (0..steps).for_each(|_| rebalance(&mut world));
+        if is_aborted && !world.job(job).state.is_final() {
+            world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+        }
+
+        world.elect();
+        (0..500).for_each(|_| rebalance(&mut world));
+
+        let state = world.job(job).state;
+        assert!(
+            state == JobState::Succeeded || is_aborted && state == JobState::Aborted,
+            "{:?}",
+            world.job(job)
+        );
+        assert!(
+            is_aborted || counts(&world) == [2, 2, 1],
+            "{:?}",
+            counts(&world)
+        );
+        assert_eq!(counts(&world).iter().sum::<usize>(), 5);
+    }
 }

@@ -27,6 +27,10 @@ pub(crate) enum Behaviour {
     FailsExclusively,
     /// Each instance crashes once, soon after it runs.
     CrashesOnce,
+    /// The process serves port 3000, instead of the one that it was given.
+    ListensElsewhere,
+    /// The release commands create `db.sqlite3`, which is not kept.
+    MigratesUnkeptDatabase,
 }
 
 /// One instance on a node.
@@ -290,6 +294,13 @@ impl World {
                         fields: common::instance::FailureFields::default(),
                     },
                 }
+            } else if *is_release
+                && self.behaviours.get(&key) == Some(&Behaviour::MigratesUnkeptDatabase)
+            {
+                let mut failure =
+                    Failure::new(FailureCode::ReleaseFailed, "the database is not kept");
+                failure.fields.new_databases = vec!["db.sqlite3".to_owned()];
+                BuildState::Failed { failure }
             } else if *is_release {
                 let version = &self.state.applications()[&key.0].versions[&key.1];
                 let package = version.package.clone().unwrap();
@@ -391,9 +402,14 @@ impl World {
     }
 
     fn end_start(&mut self, id: InstanceId, process: &mut Process) {
-        if self.behaviour(process) == Behaviour::FailsToStart {
+        let listens_elsewhere =
+            self.behaviour(process) == Behaviour::ListensElsewhere && !process.assigned.standalone;
+        if listens_elsewhere || self.behaviour(process) == Behaviour::FailsToStart {
             process.is_alive = false;
             process.fail(FailureCode::Exited, self.now, 1_000);
+            if let Some(failure) = &mut process.failure {
+                failure.fields.other_port = listens_elsewhere.then_some(3000);
+            }
             return;
         }
         process.state = InstanceState::Running;

@@ -1,0 +1,237 @@
+//! Deployments that observe their start. These tests play the leader's duty.
+
+use std::collections::BTreeSet;
+
+use common::api::applications::Observation;
+use common::application::keep;
+use common::id::JobId;
+use common::job::{JobState, StepName};
+use common::manifest::runtime::IMAGE;
+use common::public_url::RouterPorts;
+use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart};
+use pacemaker_core::procedures::first_start::Remedy;
+
+use super::{
+    DEFAULT, application, begin, definition, deploy, manifest, processes, requests, serve,
+    serve_until, type_name, world_offering,
+};
+use crate::world::{Behaviour, World};
+
+const PLANNED: &str = "env: {PAASMAKER_PLAN: '2'}";
+
+fn cluster() -> World {
+    world_offering(71, IMAGE, &["1", "network"])
+}
+
+fn begin_first(world: &mut World, line: &str, behaviour: Behaviour) -> JobId {
+    let command = requests::deploy(world, DEFAULT, &manifest(line, PLANNED, "")).unwrap();
+    begin(world, &command, behaviour)
+}
+
+/// Lets the instances report that they have created `notes.db`.
+fn report_database(world: &mut World) {
+    let reports = world
+        .reports
+        .hearts
+        .values_mut()
+        .flat_map(|heart| &mut heart.report.instances);
+    for usage in reports.flat_map(|report| &mut report.usage) {
+        usage.new_databases = vec!["notes.db".to_owned()];
+    }
+}
+
+/// One step of the cluster, and of the duty. Every first release creates a database.
+fn observe(world: &mut World, job: JobId) {
+    serve(world);
+    let visited = world
+        .state
+        .due_visit(job)
+        .filter(|due| world.state.has_reports_of(due.application, &world.reports));
+    let command = world.state.correction(job).or_else(|| {
+        let due = visited?;
+        report_database(world);
+        let created = world
+            .state
+            .created_paths(due.application, &BTreeSet::new(), &world.reports);
+        let remedy = created.filter(|_| due.keeps).map(Remedy::Keep);
+        Some(ContinueFirstStart {
+            job,
+            findings: Vec::new(),
+            remedy,
+        })
+    });
+    if let Some(command) = command {
+        world
+            .apply(&Command::ContinueFirstStart(command.clone()))
+            .unwrap();
+        assert!(
+            world.apply(&Command::ContinueFirstStart(command)).is_err(),
+            "it is done only once"
+        );
+    }
+}
+
+/// Returns the findings.
+fn finish_observed(world: &mut World, job: JobId) -> String {
+    for _ in 0..3_000 {
+        if world.job(job).state.is_final() {
+            let view = world.state.job_view(job, RouterPorts::plain(80)).unwrap();
+            return format!("{:?}", view.story.findings);
+        }
+        observe(world, job);
+    }
+    panic!("stuck: {:#?}", world.state.jobs(None, None, 3));
+}
+
+fn kept(world: &World) -> String {
+    keep::describe(definition(world, DEFAULT).kept_paths())
+}
+
+#[test]
+fn one_job_corrects_the_port_and_keeps_the_database() {
+    let mut world = cluster();
+    let job = begin_first(&mut world, "", Behaviour::ListensElsewhere);
+
+    let findings = finish_observed(&mut world, job);
+
+    let job = world.job(job);
+    assert!(
+        job.steps
+            .iter()
+            .all(|step| step.state == JobState::Succeeded),
+        "{job:#?} {findings}"
+    );
+    assert_eq!(
+        (job.state, job.parts.len(), job.version_number.0),
+        (JobState::Succeeded, 2, 2)
+    );
+    assert_eq!(
+        definition(&world, DEFAULT).overrides[&type_name("web")]["port"],
+        "3000"
+    );
+    assert_eq!(kept(&world), "`notes.db`");
+    assert!(
+        findings.contains("with port 3000") && findings.contains("keeping `notes.db`"),
+        "{findings}"
+    );
+}
+
+#[test]
+fn database_of_the_release_commands_is_kept_before_they_run_again() {
+    let mut world = cluster();
+    let job = begin_first(
+        &mut world,
+        "release: {commands: [migrate]}",
+        Behaviour::MigratesUnkeptDatabase,
+    );
+
+    let findings = finish_observed(&mut world, job);
+
+    assert_eq!(world.job(job).state, JobState::Succeeded, "{findings}");
+    let retry = world.job(world.job(job).parts[0]);
+    assert!(
+        retry
+            .steps
+            .iter()
+            .any(|step| step.name == StepName::Release),
+        "{retry:#?}"
+    );
+    assert_eq!(kept(&world), "`db.sqlite3`, `notes.db`");
+}
+
+#[test]
+fn failure_without_a_remedy_is_that_of_the_deployment() {
+    let mut world = cluster();
+    let job = begin_first(&mut world, "", Behaviour::FailsToStart);
+
+    finish_observed(&mut world, job);
+
+    let job = world.job(job);
+    let failure = job.failure.as_ref().unwrap();
+    assert_eq!(
+        (failure.step, failure.output_tail.as_str()),
+        (StepName::Healthy, "last words")
+    );
+    assert!(job.parts.is_empty() && application(&world, DEFAULT).busy_with().is_none());
+}
+
+#[test]
+fn only_a_first_start_is_corrected() {
+    let mut world = cluster();
+    let first = begin_first(&mut world, "", Behaviour::Good);
+    finish_observed(&mut world, first);
+    let job = begin_first(&mut world, "", Behaviour::ListensElsewhere);
+
+    finish_observed(&mut world, job);
+
+    assert_eq!(
+        (world.job(job).state, world.job(job).parts.len()),
+        (JobState::Failed, 0)
+    );
+}
+
+#[test]
+fn deployment_of_an_older_pm_is_not_observed_and_the_next_one_keeps_what_was_missed() {
+    let mut world = cluster();
+    let deploy_as_older_pm = |world: &mut World| {
+        let mut request = requests::upload(world, DEFAULT, &manifest("", PLANNED, ""));
+        request.options.observation = Some(Observation::default());
+        request.options.is_observed_by_caller = true;
+        let command = requests::derive(world, &request).unwrap();
+        let job = begin(world, &command, Behaviour::Good);
+        serve_until(world, |world| world.job(job).state.is_final());
+    };
+    deploy_as_older_pm(&mut world);
+    assert_eq!(kept(&world), "");
+    report_database(&mut world);
+
+    deploy_as_older_pm(&mut world);
+
+    assert_eq!(kept(&world), "`notes.db`");
+}
+
+#[test]
+fn manifest_of_a_user_is_not_observed() {
+    let mut world = cluster();
+
+    deploy(&mut world, DEFAULT, &manifest("", "", ""));
+
+    let jobs = format!("{:?}", world.state.jobs(None, None, 3));
+    assert!(!jobs.contains("Observe"), "{jobs}");
+}
+
+#[test]
+fn first_start_ends_whenever_it_is_aborted_or_its_leader_changes() {
+    for is_aborted in [false, true] {
+        for steps in 0.. {
+            let mut world = cluster();
+            let job = begin_first(&mut world, "", Behaviour::ListensElsewhere);
+            (0..steps).for_each(|_| observe(&mut world, job));
+            if world.job(job).state.is_final() {
+                break;
+            }
+
+            if is_aborted {
+                world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+            } else {
+                world.elect();
+            }
+
+            finish_observed(&mut world, job);
+            let has_succeeded = world.job(job).state == JobState::Succeeded;
+            assert_eq!(
+                has_succeeded,
+                application(&world, DEFAULT).current.is_some(),
+                "after {steps} steps"
+            );
+            assert!(
+                is_aborted || kept(&world) == "`notes.db`",
+                "after {steps} steps"
+            );
+            serve_until(&mut world, |world| {
+                application(world, DEFAULT).busy_with().is_none()
+                    && (!has_succeeded || !processes(world, DEFAULT, "web").is_empty())
+            });
+        }
+    }
+}

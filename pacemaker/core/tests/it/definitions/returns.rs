@@ -1,0 +1,194 @@
+//! The jobs that restore data in several stages. However they are disturbed, they finish or change nothing.
+
+use std::collections::BTreeMap;
+
+use common::api::rules::RuleChange;
+use common::id::{ApplicationId, JobId, ServiceName, VersionNumber};
+use common::job::JobState;
+use pacemaker_core::command::{AbortJob, ChangeRule, Command, RestoreData};
+use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::records::services::ServiceReference;
+
+use super::points::{SERVICES, id, return_to, shop, shop_manifest, write};
+use super::{
+    DEFAULT, LIVE, application, definition, deploy, end_order, finish, processes, requests, serve,
+    serve_until, submit,
+};
+use crate::stories::job_of;
+use crate::world::{Behaviour, World};
+
+type Snapshot = (Definition, BTreeMap<(ApplicationId, ServiceName), Vec<u64>>);
+/// Interferes with a job.
+type Disturbance = fn(&mut World, JobId);
+
+const DISTURBANCES: [(&str, Disturbance); 3] = [
+    ("a new leader", |world, _| world.elect()),
+    ("an abort", |world, job| {
+        world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+    }),
+    ("a failed order", |world, _| {
+        if let Some(due) = world.state.wanted_backups().pop() {
+            end_order(world, due, Some("the disk is full"));
+        }
+    }),
+];
+
+fn snapshot(world: &World) -> Snapshot {
+    (definition(world, DEFAULT), world.rows.clone())
+}
+
+/// A shop whose second release has added a cron and changed the data. Returns its state at point 1 too.
+fn damaged_shop() -> (World, Snapshot) {
+    let mut world = shop();
+    let good = snapshot(&world);
+    deploy(
+        &mut world,
+        DEFAULT,
+        &shop_manifest("crons: [{runspec: '* * * * *', uri: /wipe}]"),
+    );
+    write(&mut world);
+    (world, good)
+}
+
+fn assert_runs(world: &mut World) {
+    serve_until(world, |world| {
+        application(world, DEFAULT).busy_with().is_none()
+            && !processes(world, DEFAULT, "web").is_empty()
+    });
+}
+
+/// Disturbs a job after each of the entries that it adds to the log. `begin` returns it with the state that it leads to.
+fn disturb_everywhere(begin: fn() -> (World, Command, Snapshot)) {
+    for (name, disturb) in DISTURBANCES {
+        for entries in 0.. {
+            let (mut world, command, wanted) = begin();
+            let before = snapshot(&world);
+            let job = job_of(&submit(&mut world, &command).unwrap().0);
+            for _ in 0..entries {
+                let applied = world.state.applied();
+                serve_until(&mut world, |world| {
+                    world.state.applied() > applied || world.job(job).state.is_final()
+                });
+            }
+            if world.job(job).state.is_final() {
+                assert!(entries > 2, "{:?}", world.job(job));
+                break;
+            }
+            println!(
+                "{name} after {entries} steps, at {:?}",
+                world.job(job).steps
+            );
+
+            disturb(&mut world, job);
+
+            let state = finish(&mut world, job);
+            assert!(state == JobState::Succeeded || name != "a new leader");
+            assert_runs(&mut world);
+            let after = snapshot(&world);
+            // An abort may come too late, and then the job says so by succeeding.
+            assert_eq!(
+                after,
+                if state == JobState::Succeeded {
+                    wanted
+                } else {
+                    before
+                },
+                "{:#?}",
+                world.job(job)
+            );
+        }
+    }
+}
+
+#[test]
+fn return_to_a_point_finishes_or_leaves_the_application_as_it_was() {
+    disturb_everywhere(|| {
+        let (world, good) = damaged_shop();
+        let command = return_to(&world, 1, false);
+        (world, command, good)
+    });
+}
+
+#[test]
+fn clone_finishes_or_leaves_the_service_as_it_was() {
+    disturb_everywhere(|| {
+        let mut world = shop();
+        deploy(&mut world, LIVE, &shop_manifest(""));
+        let service = ServiceName::parse(SERVICES[0]).unwrap();
+        let [source, target] = [LIVE, DEFAULT].map(|at| ServiceReference {
+            application: application(&world, at).id,
+            service: service.clone(),
+        });
+        world
+            .rows
+            .insert((source.application, service.clone()), vec![7]);
+        let mut wanted = snapshot(&world);
+        wanted.1.insert((target.application, service), vec![7]);
+        let command = Command::RestoreData(RestoreData {
+            target,
+            source,
+            to: None,
+            copy: None,
+        });
+        let command = requests::by_user(&world, command);
+        (world, command, wanted)
+    });
+}
+
+#[test]
+fn release_that_cannot_start_on_the_present_data_starts_after_the_restore() {
+    let (mut world, good) = damaged_shop();
+    let command = return_to(&world, 1, false);
+    let job = job_of(&submit(&mut world, &command).unwrap().0);
+    let release = (id(&world), world.job(job).version_number);
+    world.behaviours.insert(release, Behaviour::FailsToStart);
+
+    assert_eq!(finish(&mut world, job), JobState::Succeeded);
+
+    assert_runs(&mut world);
+    assert_eq!(snapshot(&world), good);
+}
+
+#[test]
+fn release_that_starts_on_neither_data_gives_way_to_the_one_that_ran_with_its_new_rules() {
+    let (mut world, _) = damaged_shop();
+    let (mut before, command) = (snapshot(&world), return_to(&world, 1, false));
+    let job = job_of(&submit(&mut world, &command).unwrap().0);
+    let first = world.job(job).version_number.0;
+    for number in [first, first + 1] {
+        let release = (id(&world), VersionNumber(number));
+        world.behaviours.insert(release, Behaviour::FailsToStart);
+    }
+    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+    let change = RuleChange::Login { is_on: true };
+    let application = id(&world);
+    world
+        .apply(&Command::ChangeRule(ChangeRule {
+            application,
+            change,
+        }))
+        .unwrap();
+
+    assert_eq!(finish(&mut world, job), JobState::Failed);
+
+    assert_runs(&mut world);
+    before.0.access.login = true;
+    assert_eq!(snapshot(&world), before);
+}
+
+#[test]
+fn no_other_release_begins_while_an_application_returns() {
+    let (mut world, _) = damaged_shop();
+    let command = return_to(&world, 1, false);
+    let job = job_of(&submit(&mut world, &command).unwrap().0);
+
+    while !world.job(job).state.is_final() {
+        let change = requests::env(
+            DEFAULT,
+            "COLOR",
+            Some(super::generators::random_value(&mut world.random)),
+        );
+        assert!(world.apply(&change).is_err(), "{:?}", world.job(job));
+        serve(&mut world);
+    }
+}
