@@ -1,17 +1,21 @@
 //! Protected applications: what an administrator's token can and cannot do to them.
 
 mod approvals;
+mod interruptions;
 mod mcp;
 mod points;
+mod undo;
 
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, ensure};
+use common::api::jobs::{JobFilter, LIST};
 use common::api::protection::{APPROVE, REQUESTS, SET_APPROVERS, VIEW};
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
 use common::api::users::INVITE;
-use common::api::{NoQuery, recovery};
+use common::api::{NoQuery, notifications, recovery, workspaces};
 use common::digest::Digest;
+use common::job::Job;
 use common::secret::Secret;
 use integration::{DevOptions, DevProcess, PmOutput, TestApp, eventually};
 use pacemaker_client::Client;
@@ -117,6 +121,24 @@ async fn with_approval(dev: &DevProcess, line: &str) -> Result<()> {
     pm_line(dev, line).await.map(drop)
 }
 
+/// The only command that an operation has printed for undoing it, without `pm`.
+fn undo_command(output: &PmOutput) -> Result<String> {
+    let hints: Vec<_> = output.stderr.split("to undo this: `pm ").skip(1).collect();
+    ensure!(hints.len() == 1, "{output:?}");
+    let (command, _) = hints[0].split_once('`').context("the command is quoted")?;
+    Ok(command.to_owned())
+}
+
+/// The newest jobs of all kinds.
+async fn jobs(dev: &DevProcess) -> Result<Vec<Job>> {
+    let filter = JobFilter {
+        runs: Some(true),
+        data: Some(true),
+        ..JobFilter::default()
+    };
+    Ok(dev.client()?.get(&LIST, (), &filter).await?)
+}
+
 async fn run(dev: &DevProcess, script: &str) -> Result<String> {
     let script = format!("sql() {{ psql \"$DATABASE_URL\" -qAtc \"$1\"; }}; {script}");
     Ok(dev
@@ -182,7 +204,11 @@ async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
     let mut surprises = String::new();
     for (path, methods) in document["paths"].as_object().context("it has paths")? {
         for (method, operation) in methods.as_object().context("it has methods")? {
-            let waits = operation["x-protection"] == "approval";
+            // These two wait only for a value or a channel that a protected application has.
+            let is_conditional = [workspaces::CHANGE.path, notifications::REMOVE.path]
+                .contains(&path.as_str())
+                && (method != "delete" || path == notifications::REMOVE.path);
+            let waits = operation["x-protection"] == "approval" && !is_conditional;
             if !waits && ["get", "head", "parameters"].contains(&method.as_str()) {
                 continue;
             }
@@ -259,10 +285,7 @@ async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Res
         "7\nphoto\nunset\n"
     );
     let points = dev.client()?.get(&VIEW, id, &NoQuery {}).await?.points;
-    assert!(
-        points[0].before[0].contains("run the command (program: sh)"),
-        "{points:?}"
-    );
+    assert!(points[0].before[0].contains("ran `sh`"), "{points:?}");
     dev.mark_passed();
     Ok(())
 }

@@ -23,7 +23,7 @@ use crate::support::{body, pm_line};
 
 /// Where a router leads to the API; only browsers and git find it by themselves.
 const HOST: &str = "paasmaker.localhost";
-const USER: &str = "ada";
+pub(crate) const USER: &str = "ada";
 pub(crate) const PASSWORD: &str = "it's a $ecret";
 
 /// A forge with the repository `acme/shop`, to which somebody pushes from a directory of his.

@@ -42,8 +42,9 @@ async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<
     dev.pm(&["deploy", &write(dev, name, files)?]).await
 }
 
+/// D3
 #[tokio::test]
-async fn sqlite_of_a_detached_deployment_is_kept_by_the_next() -> Result<()> {
+async fn sqlite_of_a_detached_deployment_is_kept() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
     let files = [
@@ -56,20 +57,12 @@ async fn sqlite_of_a_detached_deployment_is_kept_by_the_next() -> Result<()> {
         &format!("deploy --detach {}", write(&dev, "shop", &files)?),
     )
     .await?;
-    integration::eventually("its node has found the database", async || {
-        dev.application("shop").await.ok()?.current?;
-        dev.instances("shop")
-            .await
-            .ok()?
-            .pop()?
-            .usage?
-            .new_databases
-            .pop()
-    })
-    .await?;
+    let followed = pm_line(&dev, "job follow 1").await?.stderr;
     dev.get(&DevProcess::host("shop"), "/add").await?;
 
-    deploy(&dev, "shop", &files).await?.success()?;
+    pm_line(&dev, "env set shop COLOR=blue").await?;
+
+    assert_has(&followed, &["keeping `tmp`"]);
 
     assert_eq!(body(&dev, "shop").await?, "1");
     dev.mark_passed();

@@ -6,11 +6,13 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use testing::{need, require};
 
-use super::{PASSWORD, TOKEN, approve, attempt, protect, run, shop_with_data, with_approval};
+use super::{
+    PASSWORD, TOKEN, approve, attempt, protect, run, shop_with_data, undo_command, with_approval,
+};
 use crate::support::{body, deploy, pm_line};
 
 /// A shop that does not start if its files are from a newer release.
-async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
+pub(super) async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
     require(&[need::BUSYBOX]);
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::command("shop", "sh start")?;
@@ -26,10 +28,9 @@ async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
 
 /// Runs the only command that an operation has printed for undoing it.
 async fn undo(dev: &DevProcess, output: &PmOutput) -> Result<()> {
-    let hints: Vec<_> = output.stderr.split("to undo this: `pm ").skip(1).collect();
-    assert_eq!(hints.len(), 1, "{output:?}");
-    let (command, _) = hints[0].split_once('`').context("the command is quoted")?;
-    pm_line(dev, &format!("{command} --yes")).await.map(drop)
+    pm_line(dev, &format!("{} --yes", undo_command(output)?))
+        .await
+        .map(drop)
 }
 
 #[tokio::test]
@@ -211,8 +212,9 @@ async fn each_command_that_can_write_names_its_point() -> Result<()> {
     Ok(())
 }
 
+/// C3, C4
 #[tokio::test]
-async fn console_waits_for_the_backup_of_a_point_and_lists_it() -> Result<()> {
+async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()> {
     let (dev, _shop) = shop_with_files().await?;
     // This backup takes longer than one request to the API waits.
     run(&dev, "head -c 40000000 /dev/urandom >uploads/video").await?;
@@ -226,21 +228,40 @@ async fn console_waits_for_the_backup_of_a_point_and_lists_it() -> Result<()> {
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .build()?;
-    let send = |method, page: &str| {
+    let send = |method, page: &str, form: &'static str| {
         client
-            .request(method, format!("{pages}/{page}"))
+            .request(method, format!("{pages}/{page}").trim_end_matches('/'))
             .header("host", "paasmaker.localhost")
             .header("sec-fetch-site", "same-origin")
             .header("content-type", "application/x-www-form-urlencoded")
             .header("cookie", format!("pm_session={TOKEN}"))
+            .body(form)
             .send()
     };
 
-    let restarted = send(Method::POST, "restart").await?;
+    let restarted = send(Method::POST, "restart", "").await?;
 
     assert_eq!(restarted.status(), StatusCode::SEE_OTHER);
-    let page = send(Method::GET, "protection").await?.text().await?;
-    assert!(page.contains("--restore 1"), "{page}");
+    let page = send(Method::GET, "protection", "").await?.text().await?;
+    assert!(
+        page.contains("Point 1") && page.contains("asked to restart"),
+        "{page}"
+    );
+    run(&dev, "rm uploads/video; echo newer >uploads/a").await?;
+    attempt(&dev, "app delete shop --yes").await?.failure()?;
+    let overview = send(Method::GET, "", "").await?.text().await?;
+    assert!(
+        overview.contains("wants to delete the application"),
+        "{overview}"
+    );
+    let restored = send(Method::POST, "protection/restore", "point=1&no_data=false").await?;
+    let job = restored.headers()["location"]
+        .to_str()?
+        .rsplit('/')
+        .next()
+        .context("it leads to the job")?;
+    pm_line(&dev, &format!("job follow {job}")).await?;
+    assert_eq!(run(&dev, "cat uploads/a").await?, "photo\n");
     dev.mark_passed();
     Ok(())
 }

@@ -1,0 +1,122 @@
+//! Jobs with several stages finish although their client, and then the leader, is killed at any step.
+
+use anyhow::{Context as _, Result, ensure};
+use common::job::{JobState, StepName};
+use integration::{DevProcess, TestApp, eventually};
+use node::tls::wall_clock;
+use testing::{need, require};
+
+use super::points::shop_with_files;
+use super::{jobs, protect, run, shop_with_data};
+use crate::needs::write;
+use crate::support::{body, deploy, pm_line};
+
+/// Kills `pm` as soon as its job has reached a step, and then the cluster. The job must still succeed.
+async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<()> {
+    let newest = jobs(dev).await?.first().map(|job| job.id);
+    let reached = eventually("the job reaches the step", async || {
+        let mut jobs = jobs(dev).await.ok()?.into_iter();
+        jobs.find(|job| {
+            let mut steps = job.steps.iter();
+            let is_own = Some(job.id) > newest && job.parent.is_none() && job.steps.len() > 1;
+            is_own && steps.any(|own| own.name == step && own.started.is_some())
+        })
+    });
+    let client = async {
+        pm_line(dev, line).await?;
+        std::future::pending().await
+    };
+    let job = tokio::select! { job = reached => job, failure = client => failure }?.id;
+
+    dev.upgrade().await?;
+
+    let ended = eventually("the job ends", async || {
+        let job = dev.client().ok()?.job(job).await.ok()?.job;
+        job.state.is_final().then_some(job)
+    });
+    let job = ended.await.with_context(|| format!("{line} at {step:?}"))?;
+    ensure!(
+        job.state == JobState::Succeeded,
+        "{line} at {step:?}: {job:#?}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn return_to_a_point_finishes() -> Result<()> {
+    let (mut dev, shop) = shop_with_files().await?;
+    protect(&dev, "shop").await?;
+    shop.file("index.html", "new")?;
+    shop.file(
+        "start",
+        "rm -f uploads/a; touch uploads/migrated; exec busybox httpd -f -p $PORT",
+    )?;
+    // The earlier release does not start on this data, so the return stops the application.
+    for step in [StepName::Promote, StepName::Restore, StepName::Start] {
+        deploy(&dev, &shop).await?;
+
+        interrupt(&mut dev, "protect shop --restore 1 --yes", step).await?;
+
+        assert_eq!(body(&dev, "shop").await?, "old");
+        assert_eq!(run(&dev, "ls uploads").await?, "a\n");
+    }
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn clone_and_restore_to_a_time_finish() -> Result<()> {
+    let mut dev = shop_with_data().await?;
+    let mut copy = TestApp::command("copy", "busybox httpd -f -p %(port)d")?;
+    let services = serde_json::json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]);
+    deploy(&dev, copy.set("/services", services)?).await?;
+    for (order, step) in [(8, StepName::BackUp), (9, StepName::Restore)] {
+        run(
+            &dev,
+            &format!("sql 'UPDATE orders SET \"?column?\" = {order}'"),
+        )
+        .await?;
+        let before = wall_clock();
+
+        interrupt(&mut dev, "service clone shop copy db --yes", step).await?;
+        run(&dev, "sql 'DELETE FROM orders'").await?;
+        interrupt(
+            &mut dev,
+            &format!("service restore shop db --to {before} --yes"),
+            step,
+        )
+        .await?;
+
+        let cloned = pm_line(&dev, "service shell copy db <<< TABLE orders;").await?;
+        assert!(cloned.stdout.contains(&order.to_string()), "{cloned:?}");
+        assert_eq!(run(&dev, "sql 'TABLE orders'").await?, format!("{order}\n"));
+    }
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D3
+#[tokio::test]
+async fn first_start_is_corrected_and_keeps_its_database() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let mut dev = DevProcess::start().await?;
+    let server = "import http.server as http, os, sqlite3
+sqlite3.connect(os.extsep.join(['notes', 'db'])).execute('create table if not exists notes (id)')
+getattr(http, 'HTTPServer')(('', 39000 + 418), http.SimpleHTTPRequestHandler).serve_forever()";
+    let files = [
+        ("Procfile", "web: python3 web.py"),
+        ("web.py", server),
+        ("index.html", "up"),
+    ];
+    for (name, step) in [("early", StepName::Start), ("late", StepName::Observe)] {
+        let line = format!("deploy {}", write(&dev, name, &files)?);
+
+        interrupt(&mut dev, &line, step).await?;
+
+        assert_eq!(body(&dev, name).await?, "up");
+        let kept = pm_line(&dev, &format!("keep {name}")).await?.stdout;
+        assert!(kept.contains("`notes.db`"), "{kept}");
+    }
+    dev.mark_passed();
+    Ok(())
+}
