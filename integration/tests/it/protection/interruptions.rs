@@ -1,24 +1,28 @@
-//! Jobs with several stages finish although their client, and then the leader, is killed at any step.
+//! Jobs with several stages finish although their client, and then the leader, is killed at any step. Other commands
+//! can be repeated.
 
 use anyhow::{Context as _, Result, ensure};
-use common::job::{JobState, StepName};
+use common::api::network::TRIAL_APPLICATION;
+use common::id::JobId;
+use common::job::{JobKind, JobState, StepName};
 use integration::{DevProcess, TestApp, eventually};
 use node::tls::wall_clock;
 use testing::{need, require};
 
 use super::points::shop_with_files;
-use super::{jobs, protect, run, shop_with_data};
+use super::{attempt, jobs, protect, run, shop_with_data};
 use crate::needs::write;
 use crate::support::{body, deploy, pm_line};
 
-/// Kills `pm` as soon as its job has reached a step, and then the cluster. The job must still succeed.
-async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<()> {
+/// Kills `pm` as soon as its job has reached a step. Returns that job.
+async fn kill_client(dev: &DevProcess, line: &str, step: StepName) -> Result<JobId> {
     let newest = jobs(dev).await?.first().map(|job| job.id);
     let reached = eventually("the job reaches the step", async || {
         let mut jobs = jobs(dev).await.ok()?.into_iter();
         jobs.find(|job| {
             let mut steps = job.steps.iter();
-            let is_own = Some(job.id) > newest && job.parent.is_none() && job.steps.len() > 1;
+            let is_own =
+                Some(job.id) > newest && job.parent.is_none() && job.kind != JobKind::Backup;
             is_own && steps.any(|own| own.name == step && own.started.is_some())
         })
     });
@@ -26,7 +30,12 @@ async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<(
         pm_line(dev, line).await?;
         std::future::pending().await
     };
-    let job = tokio::select! { job = reached => job, failure = client => failure }?.id;
+    Ok(tokio::select! { job = reached => job, failure = client => failure }?.id)
+}
+
+/// Kills the cluster too. The job must still succeed.
+async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<()> {
+    let job = kill_client(dev, line, step).await?;
 
     dev.upgrade().await?;
 
@@ -91,6 +100,33 @@ async fn clone_and_restore_to_a_time_finish() -> Result<()> {
         assert!(cloned.stdout.contains(&order.to_string()), "{cloned:?}");
         assert_eq!(run(&dev, "sql 'TABLE orders'").await?, format!("{order}\n"));
     }
+    dev.mark_passed();
+    Ok(())
+}
+
+/// A4
+#[tokio::test]
+async fn interrupted_commands_can_be_repeated_at_once() -> Result<()> {
+    let dev = shop_with_data().await?;
+    let file = |name: &str| dev.directory().join(name).display().to_string();
+    std::fs::write(
+        file("dump"),
+        pm_line(&dev, "service export shop db").await?.stdout,
+    )?;
+    run(&dev, "sql 'DELETE FROM orders'").await?;
+    let restore = format!("service restore shop db --file {} --yes", file("dump"));
+    std::fs::write(file(".cluster.tar.partial"), "keys")?;
+
+    kill_client(&dev, &restore, StepName::Restore).await?;
+    pm_line(&dev, &restore).await?;
+    kill_client(&dev, "cluster check", StepName::Place).await?;
+    let checked = attempt(&dev, "cluster check").await?;
+    pm_line(&dev, &format!("cluster backup {}", file("cluster.tar"))).await?;
+
+    assert_eq!(run(&dev, "sql 'TABLE orders'").await?, "7\n");
+    assert!(!format!("{checked:?}").contains("busy"), "{checked:?}");
+    assert!(dev.application(TRIAL_APPLICATION).await.is_err());
+    assert!(!std::fs::exists(file(".cluster.tar.partial"))?);
     dev.mark_passed();
     Ok(())
 }

@@ -137,6 +137,7 @@ fn set(world: &mut World, name: &str, value: Value) {
     try_run(world, &requests::env(DEFAULT, name, Some(value))).unwrap();
 }
 
+/// B5
 #[test]
 fn point_brings_back_its_code_and_its_secret_after_a_flood_of_releases() {
     let mut world = shop();

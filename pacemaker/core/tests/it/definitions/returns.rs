@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use common::api::rules::RuleChange;
+use common::api::workspaces::WorkspaceChange;
 use common::id::{ApplicationId, JobId, ServiceName, VersionNumber};
 use common::job::JobState;
-use pacemaker_core::command::{AbortJob, ChangeRule, Command, RestoreData};
+use common::secret::Secret;
+use pacemaker_core::command::{AbortJob, ChangeRule, ChangeWorkspace, Command, RestoreData};
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::services::ServiceReference;
 
 use super::points::{SERVICES, id, return_to, shop, shop_manifest, write};
 use super::{
     DEFAULT, LIVE, application, definition, deploy, end_order, finish, processes, requests, serve,
-    serve_until, submit,
+    serve_until, stub, submit,
 };
 use crate::stories::job_of;
 use crate::world::{Behaviour, World};
@@ -48,6 +50,27 @@ fn damaged_shop() -> (World, Snapshot) {
     );
     write(&mut world);
     (world, good)
+}
+
+/// Deploys the shop to `LIVE`, with the row 7. Returns the command that clones that.
+fn clone_from_live(world: &mut World) -> Command {
+    deploy(world, LIVE, &shop_manifest(""));
+    let [source, target] = [LIVE, DEFAULT].map(|at| ServiceReference {
+        application: application(world, at).id,
+        service: SERVICES[0].parse().unwrap(),
+    });
+    world
+        .rows
+        .insert((source.application, source.service.clone()), vec![7]);
+    requests::by_user(
+        world,
+        Command::RestoreData(RestoreData {
+            target,
+            source,
+            to: None,
+            copy: None,
+        }),
+    )
 }
 
 fn assert_runs(world: &mut World) {
@@ -100,6 +123,7 @@ fn disturb_everywhere(begin: fn() -> (World, Command, Snapshot)) {
     }
 }
 
+/// A4, B8
 #[test]
 fn return_to_a_point_finishes_or_leaves_the_application_as_it_was() {
     disturb_everywhere(|| {
@@ -113,24 +137,11 @@ fn return_to_a_point_finishes_or_leaves_the_application_as_it_was() {
 fn clone_finishes_or_leaves_the_service_as_it_was() {
     disturb_everywhere(|| {
         let mut world = shop();
-        deploy(&mut world, LIVE, &shop_manifest(""));
-        let service = ServiceName::parse(SERVICES[0]).unwrap();
-        let [source, target] = [LIVE, DEFAULT].map(|at| ServiceReference {
-            application: application(&world, at).id,
-            service: service.clone(),
-        });
-        world
-            .rows
-            .insert((source.application, service.clone()), vec![7]);
+        let command = clone_from_live(&mut world);
         let mut wanted = snapshot(&world);
-        wanted.1.insert((target.application, service), vec![7]);
-        let command = Command::RestoreData(RestoreData {
-            target,
-            source,
-            to: None,
-            copy: None,
-        });
-        let command = requests::by_user(&world, command);
+        wanted
+            .1
+            .insert((id(&world), SERVICES[0].parse().unwrap()), vec![7]);
         (world, command, wanted)
     });
 }
@@ -191,4 +202,74 @@ fn no_other_release_begins_while_an_application_returns() {
         assert!(world.apply(&change).is_err(), "{:?}", world.job(job));
         serve(&mut world);
     }
+}
+
+#[test]
+fn return_ends_a_clone_that_would_overwrite_it() {
+    let (mut world, good) = damaged_shop();
+    let clone = clone_from_live(&mut world);
+    let clone = job_of(&world.apply(&clone).unwrap());
+
+    let command = return_to(&world, 1, false);
+    let job = job_of(&world.apply(&command).unwrap());
+
+    assert_eq!(
+        [job, clone].map(|job| finish(&mut world, job)),
+        [JobState::Succeeded, JobState::Aborted]
+    );
+    world
+        .rows
+        .retain(|(application, _), _| good.1.keys().any(|(own, _)| own == application));
+    assert_eq!(snapshot(&world), good);
+}
+
+#[test]
+fn return_warns_about_a_replaced_secret_of_the_workspace() {
+    let mut world = shop();
+    for value in ["leaked", "new"] {
+        let change = WorkspaceChange {
+            secrets: [("KEY".parse().unwrap(), Some(Secret::new(value.to_owned())))].into(),
+            ..WorkspaceChange::default()
+        };
+        let workspace = stub(DEFAULT);
+        world
+            .apply(&Command::ChangeWorkspace(ChangeWorkspace {
+                workspace,
+                change,
+            }))
+            .unwrap();
+        deploy(&mut world, DEFAULT, &shop_manifest(""));
+    }
+
+    let command = return_to(&world, 2, true);
+    let (_, comparison) = submit(&mut world, &command).unwrap();
+
+    assert!(
+        comparison
+            .iter()
+            .any(|effect| effect.needs_consent() && effect.name == "KEY"),
+        "{comparison:#?}"
+    );
+}
+
+#[test]
+fn rollback_that_backs_up_first_has_only_released_steps_in_the_api() {
+    let mut world = shop();
+    let manifest = shop_manifest("").replace("name: hello", "name: hello\n  backup_first: true");
+    for _ in 0..2 {
+        deploy(&mut world, DEFAULT, &manifest);
+    }
+    let earlier = application(&world, DEFAULT).previous_code().unwrap();
+    let command = requests::reuse(&world, DEFAULT, earlier).unwrap();
+
+    let job = job_of(&submit(&mut world, &command).unwrap().0);
+
+    let text = serde_json::to_string(world.job(job)).unwrap();
+    assert!(
+        world.job(job).is_safe_update()
+            && text.contains("rollback")
+            && text.contains("\"package\""),
+        "{text}"
+    );
+    assert_eq!(finish(&mut world, job), JobState::Succeeded);
 }

@@ -94,6 +94,7 @@ fn every_endpoint_that_makes_points_has_an_operation() {
     assert_eq!(covered, listed.map(|(_, endpoint)| endpoint).collect());
 }
 
+/// B4, B6, B7
 #[test]
 fn undo_brings_back_the_definition_and_the_data_from_before_any_operation() {
     let mut accepted = BTreeSet::new();

@@ -93,6 +93,7 @@ fn correct_password_of_another_user_approves_nothing() {
     assert!(!world.state.is_approved(&repetition(), world.now));
 }
 
+/// A6
 #[test]
 fn proposed_approver_is_known_whatever_the_details_say() {
     let world = waiting(334);
