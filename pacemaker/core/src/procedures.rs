@@ -216,10 +216,7 @@ impl Transition<'_> {
         if procedure.is_exclusive() {
             self.touch_job(job);
         }
-        // Its last part has ended in the same command.
-        if let Some((application, _)) = self.target_of(job) {
-            self.prune_jobs(application);
-        }
+
         let Some(record) = self.job(job).filter(|record| !record.job.state.is_final()) else {
             return;
         };

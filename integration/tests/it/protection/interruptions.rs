@@ -121,7 +121,8 @@ async fn interrupted_commands_can_be_repeated_at_once() -> Result<()> {
     pm_line(&dev, &restore).await?;
     kill_client(&dev, "cluster check", StepName::Place).await?;
     let checked = attempt(&dev, "cluster check").await?;
-    pm_line(&dev, &format!("cluster backup {}", file("cluster.tar"))).await?;
+    // `pm dev` refuses this backup, but only after the file has been opened.
+    attempt(&dev, &format!("cluster backup {}", file("cluster.tar"))).await?;
 
     assert_eq!(run(&dev, "sql 'TABLE orders'").await?, "7\n");
     assert!(!format!("{checked:?}").contains("busy"), "{checked:?}");

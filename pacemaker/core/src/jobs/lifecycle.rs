@@ -213,7 +213,7 @@ impl Transition<'_> {
     }
 
     /// Drops the oldest finished jobs beyond the limits.
-    pub(crate) fn prune_jobs(&mut self, application: ApplicationId) {
+    fn prune_jobs(&mut self, application: ApplicationId) {
         let finished = |record: &&JobRecord| record.job.state.is_final();
         let mut app_jobs: Vec<JobId> = self
             .state

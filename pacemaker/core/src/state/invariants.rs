@@ -331,14 +331,12 @@ impl State {
                     application.id
                 ));
             }
-            let finished = self
-                .jobs
-                .values()
-                .filter(|record| record.job.application == application.id)
-                .filter(|record| record.job.state.is_final())
-                .count();
-            // The job that ended last is pruned when the next one begins.
-            if finished > JOBS_PER_APPLICATION_MAX.saturating_add(1) {
+            let jobs = self.jobs.values().map(|record| &record.job);
+            let jobs = jobs.filter(|job| job.application == application.id);
+            // Jobs are pruned when one begins, and several may have ended since.
+            let pruned = jobs.clone().next_back().map(|job| job.created);
+            let finished = jobs.filter(|job| job.state.is_final() && job.finished < pruned);
+            if finished.count() > JOBS_PER_APPLICATION_MAX {
                 violations.push(format!(
                     "application {} keeps too many jobs",
                     application.id
