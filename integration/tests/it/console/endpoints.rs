@@ -30,7 +30,7 @@ const UNUSED: [(&str, &str); 7] = [
         "It is part of work on the machines, which needs a terminal anyway.",
         "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER cluster_backups::CREATE \
          cluster_backups::ACCEPT_RISK cluster_backups::END_SCHEDULE \
-         isolation::CHANGE moves::START network::CHANGE network::SET_ADDRESSES \
+         isolation::CHANGE moves::REBALANCE moves::START network::CHANGE network::SET_ADDRESSES \
          nodes::READMIT offers::CHECK offers::PUT offers::REMOVE runtimes::INSTALL upgrades::UPGRADE",
     ),
     (

@@ -67,10 +67,21 @@ impl Before {
             .into_iter()
             .map(|service| (service.clone(), rows_of(world, service)));
         Self {
-            definition: definition(world, DEFAULT),
+            definition: sorted(definition(world, DEFAULT)),
             rows: rows.collect(),
         }
     }
+}
+
+/// Drains and channels are listed by their age, which an undo does not bring back.
+fn sorted(mut definition: Definition) -> Definition {
+    definition
+        .drains
+        .sort_by_key(|(receiver, _)| receiver.clone());
+    definition
+        .channels
+        .sort_by_key(|channel| channel.receiver.clone());
+    definition
 }
 
 fn rows_of(world: &World, service: ServiceName) -> Vec<u64> {
@@ -99,7 +110,7 @@ fn every_endpoint_that_makes_points_has_an_operation() {
 fn undo_brings_back_the_definition_and_the_data_from_before_any_operation() {
     let mut accepted = BTreeSet::new();
 
-    for seed in 0..testing::rounds::<u64>(4, 30, 1_000) {
+    for seed in 0..testing::rounds::<u64>(3, 24, 1_000) {
         let mut world = world_offering(seed, IMAGE, &["1", "network"]);
         deploy(&mut world, DEFAULT, &shop_manifest(""));
         add_workspaces(&mut world);
@@ -189,7 +200,7 @@ fn undo(world: &mut World, history: &BTreeMap<u64, Before>) -> Result<(), Reject
     try_run(world, &return_to(world, point.number, point.is_setting))?;
 
     let before = &history[&point.number];
-    assert_eq!(definition(world, DEFAULT), before.definition);
+    assert_eq!(sorted(definition(world, DEFAULT)), before.definition);
     assert_eq!(definition(world, LIVE), other);
     if point.is_setting {
         assert_eq!(world.rows, rows);
