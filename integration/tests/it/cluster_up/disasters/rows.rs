@@ -180,10 +180,10 @@ impl Counter {
         Ok(number)
     }
 
-    /// The last number that was acknowledged before a time.
+    /// The last number that was acknowledged by a time.
     pub(super) fn last_before(&self, time: Timestamp) -> u32 {
         let times = self.times.borrow();
-        let last = times.iter().rfind(|(at, _)| *at < time);
+        let last = times.iter().rfind(|(at, _)| *at <= time);
         last.map_or(0, |(_, number)| *number)
     }
 
