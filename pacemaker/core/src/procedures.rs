@@ -48,6 +48,11 @@ impl Procedure {
         }
     }
 
+    /// True while it puts back what it has replaced.
+    pub(crate) fn is_going_back(&self) -> bool {
+        matches!(&self.work, Work::Return(work) if work.cause.is_some())
+    }
+
     /// Stops waiting for the parts that have ended.
     fn collect_parts(&mut self, state: &State) {
         self.awaited.retain(|id| {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::records::procedures::Procedure;
 use crate::records::users::Scope;
 use crate::state::State;
 use crate::transition::Transition;
@@ -40,6 +41,13 @@ impl LogCommand for AbortJob {
         let job = &record.job;
         if job.state.is_final() {
             return Err(RejectionCode::Invalid.with(format!("job {id} has already ended")));
+        }
+        let procedure = change.state.procedures.get(&job.parent.unwrap_or(id));
+        if procedure.is_some_and(Procedure::is_going_back) {
+            let reason = format!(
+                "job {id} is already putting the earlier release and data back: wait until it has ended"
+            );
+            return Err(RejectionCode::VersionState.with(reason));
         }
         let is_deploying = change
             .state

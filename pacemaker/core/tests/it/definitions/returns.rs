@@ -273,3 +273,27 @@ fn rollback_that_backs_up_first_has_only_released_steps_in_the_api() {
     );
     assert_eq!(finish(&mut world, job), JobState::Succeeded);
 }
+
+#[test]
+fn abort_does_not_leave_the_newer_release_on_rewound_data() {
+    let (mut world, _) = damaged_shop();
+    let (before, command) = (snapshot(&world), return_to(&world, 1, false));
+    let job = job_of(&submit(&mut world, &command).unwrap().0);
+    let first = world.job(job).version_number.0;
+    for number in [first, first + 1] {
+        let release = (id(&world), VersionNumber(number));
+        world.behaviours.insert(release, Behaviour::FailsToStart);
+    }
+    serve_until(&mut world, |world| {
+        world.rows != before.1 && world.state.wanted_backups().is_empty()
+    });
+    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+
+    for job in [job, *world.job(job).parts.last().unwrap()] {
+        assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());
+    }
+
+    assert_eq!(finish(&mut world, job), JobState::Failed);
+    assert_runs(&mut world);
+    assert_eq!(snapshot(&world), before);
+}
