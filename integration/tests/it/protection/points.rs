@@ -265,3 +265,83 @@ async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()>
     dev.mark_passed();
     Ok(())
 }
+
+/// Deploys an application that serves nothing, with one more entry in its manifest.
+async fn deploy_with(dev: &DevProcess, name: &str, pointer: &str, value: Value) -> Result<()> {
+    let mut application = TestApp::command(name, "busybox httpd -f -p %(port)d")?;
+    deploy(dev, application.set(pointer, value)?)
+        .await
+        .map(drop)
+}
+
+#[tokio::test]
+async fn undo_brings_back_the_database_that_an_attached_name_stood_for() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let (dev, _shop) = shop_with_files().await?;
+    for name in ["live", "staging"] {
+        let services = json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]);
+        deploy_with(&dev, name, "/services", services).await?;
+    }
+    pm_line(&dev, "service attach shop db --of live --yes").await?;
+    run(&dev, "sql 'CREATE TABLE orders AS SELECT 7'").await?;
+    protect(&dev, "shop").await?;
+    pm_line(&dev, "env set shop MODE=new").await?;
+
+    for line in [
+        "service detach shop db --yes",
+        "service attach shop db --of staging --yes",
+        "protect shop --restore 1 --no-data --yes",
+    ] {
+        if pm_line(&dev, line).await.is_err() {
+            with_approval(&dev, line).await?;
+        }
+    }
+
+    assert_eq!(run(&dev, "sql 'TABLE orders'").await?, "7\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+/// B7
+#[tokio::test]
+async fn lender_is_rewound_for_the_migrations_of_a_borrower_but_not_for_its_settings() -> Result<()>
+{
+    let dev = shop_with_data().await?;
+    let release = json!({ "instance": "web", "commands": ["true"] });
+    deploy_with(&dev, "worker", "/application/release", release).await?;
+    protect(&dev, "shop").await?;
+
+    let attached = pm_line(&dev, "service attach worker db --of shop --yes").await?;
+    let set = pm_line(&dev, "env set worker COLOR=red").await?;
+
+    assert_eq!(undo_command(&attached)?, "protect shop --restore 1");
+    assert!(!set.stderr.contains("to undo"), "{set:?}");
+    dev.mark_passed();
+    Ok(())
+}
+
+/// B6
+#[tokio::test]
+async fn what_no_point_can_hold_needs_one_approval() -> Result<()> {
+    require(&[need::REDIS]);
+    let (dev, _shop) = shop_with_files().await?;
+    pm_line(&dev, "workspace set default --env REGION=north").await?;
+    let receiver = testing::reserved_address();
+    pm_line(&dev, &format!("notify add webhook <<< http://{receiver}/")).await?;
+    pm_line(&dev, "service create shop cache --plugin redis").await?;
+    protect(&dev, "shop").await?;
+    assert_eq!(run(&dev, "ls uploads").await?, "a\n");
+    pm_line(&dev, "service create shop queue --plugin redis").await?;
+
+    for line in [
+        "workspace set default --env REGION=south",
+        "notify remove 1",
+        "run shop -- true",
+    ] {
+        with_approval(&dev, line).await?;
+    }
+
+    assert_eq!(run(&dev, "ls uploads").await?, "a\n");
+    dev.mark_passed();
+    Ok(())
+}

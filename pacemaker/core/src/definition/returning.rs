@@ -18,6 +18,7 @@ use crate::log_command::LogCommand as _;
 use crate::records::applications::{Application, Version, VersionGoal};
 use crate::records::definitions::{Code, Definition};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::records::services::Lenders;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -143,6 +144,12 @@ impl State {
                 "the domain `{name}` does not come back, because another application has it"
             ));
         }
+        if wanted.repository.is_some() && wanted.repository != running.repository {
+            note(
+                "the repository's webhook does not come back: run `pm repository connect` again"
+                    .to_owned(),
+            );
+        }
         if let Some(code) = &wanted.code {
             let today = self.secrets_from_workspace(application, &code.spec);
             for (name, _) in code
@@ -155,26 +162,31 @@ impl State {
                 ));
             }
         }
-        let current = application
-            .current_version()
-            .map(|version| variables_of(&version.settings));
-        let revived = wanted.variables.iter().filter(|(key, value)| {
-            is_secret(key, value)
-                && current
-                    .as_ref()
-                    .is_some_and(|current| current.get(*key) != Some(*value))
-        });
-        effects.extend(revived.map(|(key, _)| revived_secret(key, "")));
-        let running = application
-            .current_version()
-            .map(|version| &version.workspace_secrets);
-        let of_workspace = wanted.code.iter().flat_map(|code| &code.workspace_secrets);
-        let revived = of_workspace.filter(|(name, value)| {
-            running.is_some_and(|running| running.get(*name) != Some(*value))
-        });
-        effects.extend(revived.map(|(name, _)| revived_secret(name.as_str(), "")));
+        effects.extend(revived_secrets(application, wanted));
         effects
     }
+}
+
+/// The warnings about secrets that get an earlier value again.
+fn revived_secrets(application: &Application, wanted: &Definition) -> Vec<Effect> {
+    let current = application
+        .current_version()
+        .map(|version| variables_of(&version.settings));
+    let revived = wanted.variables.iter().filter(|(key, value)| {
+        is_secret(key, value)
+            && current
+                .as_ref()
+                .is_some_and(|current| current.get(*key) != Some(*value))
+    });
+    let mut effects = Vec::from_iter(revived.map(|(key, _)| revived_secret(key, "")));
+    let running = application
+        .current_version()
+        .map(|version| &version.workspace_secrets);
+    let of_workspace = wanted.code.iter().flat_map(|code| &code.workspace_secrets);
+    let revived = of_workspace
+        .filter(|(name, value)| running.is_some_and(|running| running.get(*name) != Some(*value)));
+    effects.extend(revived.map(|(name, _)| revived_secret(name.as_str(), "")));
+    effects
 }
 
 /// The warning if a protected application loses a channel, on which its approvals are announced.
@@ -192,10 +204,12 @@ pub(super) fn silenced_channels(running: &Definition, wanted: &Definition) -> Ve
 
 impl Transition<'_> {
     /// Gives an idle application a definition that it has had before, with a release if its processes change.
+    /// `lenders` has the attached services whose origin changes.
     pub(crate) fn reinstate(
         &mut self,
         id: ApplicationId,
         wanted: &Definition,
+        lenders: &Lenders,
         summary: String,
     ) -> Result<(), Rejection> {
         let application = self.state.find_application(id)?;
@@ -203,7 +217,15 @@ impl Transition<'_> {
         let defined = self
             .state
             .defined(application.clone(), wanted, self.by.as_deref())?;
-        if let Some(version) = self.state.release_for(application, wanted)? {
+        let mut release = self.state.release_for(application, wanted)?;
+        if !lenders.is_empty() {
+            let version = release.or_else(|| application.current_version().cloned());
+            release = version.map(|version| Version {
+                credentials: None,
+                ..version
+            });
+        }
+        if let Some(version) = release {
             application.check_names(&version.spec.services)?;
             self.state
                 .check_quota(application, &version, VersionPlacement::Current)?;
@@ -222,6 +244,9 @@ impl Transition<'_> {
             .apply(self)?;
         }
         self.write_definition(defined, &before, wanted);
+        if let Some(application) = self.application(id) {
+            application.borrowed.extend(lenders.clone());
+        }
         Ok(())
     }
 

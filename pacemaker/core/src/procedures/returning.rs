@@ -143,11 +143,19 @@ impl ReturnToPoint {
             let mut unrestored = used.filter(|service| !sources.contains_key(&service.name));
             unrestored.try_for_each(|service| state.check_not_lost(application, &service.name))?;
         }
+        let protection = application.protection.as_ref();
+        let owned = protection.and_then(|protection| protection.definition_at(self.point));
+        let mut wanted_lenders = owned.map(|owned| owned.lenders.clone()).unwrap_or_default();
+        wanted_lenders.retain(|name, origin| application.borrowed.get(name) != Some(origin));
+        let mut lenders_before = application.borrowed.clone();
+        lenders_before.retain(|name, _| wanted_lenders.contains_key(name));
         Ok(Return {
             point: self.point,
             at: point.at,
             before,
             wanted,
+            lenders_before,
+            wanted_lenders,
             sources,
             stage: ReturnStage::Defining,
             cause: None,
@@ -293,7 +301,12 @@ impl Transition<'_> {
             stopped: stopped.or(work.before.stopped).or(work.wanted.stopped),
             ..work.wanted.clone()
         };
-        self.reinstate(id, &wanted, format!("returned to point {}", work.point))
+        self.reinstate(
+            id,
+            &wanted,
+            &work.wanted_lenders,
+            format!("returned to point {}", work.point),
+        )
     }
 
     /// Gives both definitions of a return the rules that users have changed since it began, such as a new password.
@@ -415,7 +428,7 @@ impl Transition<'_> {
             "went back after the return to point {} had failed",
             work.point
         );
-        self.reinstate(id, &work.before, summary)
+        self.reinstate(id, &work.before, &work.lenders_before, summary)
     }
 }
 

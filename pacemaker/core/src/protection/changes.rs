@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::api::workspaces::WorkspaceChange;
 use common::id::{ApplicationId, ChannelId, WorkspaceStub};
-use common::job::JobKind;
+use common::job::{JobKind, StepName};
 
 use super::plan::PointDepth;
 use crate::records::applications::Application;
@@ -71,8 +71,8 @@ impl State {
             for id in after.protected_within_reach(new.id) {
                 if id == new.id {
                     points.insert(id, point.clone());
-                } else if point.depth > PointDepth::Definition {
-                    // Only its data can change, so no smaller undo would do anything.
+                } else if point.depth == PointDepth::Exact {
+                    // Its point can only rewind the data, which would not undo the other application's setting.
                     let summary = Some(format!("changed `{}`, which uses its data", new.name));
                     points.entry(id).or_insert(NeededPoint {
                         depth: PointDepth::Exact,
@@ -109,7 +109,13 @@ impl State {
         let returned = after.return_of(new).filter(|_| old.procedure.is_none());
         let replaces_data = returned.is_some_and(|(_, has_data)| has_data)
             || after.transfers.contains_key(&new.id) && !self.transfers.contains_key(&new.id);
-        let depth = if replaces_data || runs_other_programs(&before, &wanted) {
+        // A setting runs the release commands too, but on data that they have already migrated.
+        let migrates = wanted
+            .services
+            .iter()
+            .any(|service| !before.services.contains(service))
+            && job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Release));
+        let depth = if replaces_data || migrates || runs_other_programs(&before, &wanted) {
             PointDepth::Exact
         } else if started.is_some() {
             PointDepth::Recent

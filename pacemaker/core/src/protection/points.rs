@@ -82,7 +82,10 @@ impl MakePoint {
     ) -> Result<(), Rejection> {
         let (state, id, at) = (&*change.state, self.request.application, change.now());
         let application = state.find_application(id)?;
-        let definition = state.lasting_definition(application);
+        let definition = OwnedDefinition::new(
+            state.lasting_definition(application),
+            application.borrowed.clone(),
+        );
         let uncovered = state.services_without_backups(application);
         let backups = plan
             .services
@@ -109,9 +112,7 @@ impl MakePoint {
         let protection = protection.ok_or_else(|| stale("the protection has ended"))?;
         let number = protection.next_number();
         if protection.definition_at(number) != Some(&definition) {
-            protection
-                .definitions
-                .insert(number, OwnedDefinition::new(definition));
+            protection.definitions.insert(number, definition);
         }
         if let Some(accepted) = protection.accepted.as_mut().filter(|_| !point.is_setting) {
             *accepted = uncovered;

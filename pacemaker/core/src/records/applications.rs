@@ -378,7 +378,7 @@ impl Application {
     /// The definition that one of its points owns.
     pub(crate) fn definition_of_point(&self, point: &ReturnPoint) -> Option<&Definition> {
         let protection = self.protection.as_ref().filter(|_| point.has_definition)?;
-        protection.definition_at(point.number)
+        Some(&protection.definition_at(point.number)?.definition)
     }
 
     /// True if no one-off command, cron or work on its data is in progress.

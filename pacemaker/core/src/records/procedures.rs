@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::definitions::Definition;
-use super::services::ServiceReference;
+use super::services::{Lenders, ServiceReference};
 
 /// A running job that consists of other jobs, its parts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,6 +101,10 @@ pub(crate) struct Return {
     /// The definition that comes back if the return fails.
     pub(crate) before: Definition,
     pub(crate) wanted: Definition,
+    /// The present origins of the attached services that had another at the point.
+    pub(crate) lenders_before: Lenders,
+    /// Their origins at the point.
+    pub(crate) wanted_lenders: Lenders,
     /// The backup of each service; none until its archive has been replayed.
     pub(crate) sources: BTreeMap<ServiceName, Option<u64>>,
     pub(crate) stage: ReturnStage,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::WAITING_REQUEST_TTL;
 use crate::records::definitions::Definition;
+use crate::records::services::Lenders;
 use crate::records::users::Scope;
 
 /// The protection of an application.
@@ -41,9 +42,8 @@ impl Protection {
         newest.max(self.last).saturating_add(1)
     }
 
-    pub(crate) fn definition_at(&self, point: u64) -> Option<&Definition> {
-        let (_, owned) = self.definitions.range(..=point).next_back()?;
-        Some(&owned.definition)
+    pub(crate) fn definition_at(&self, point: u64) -> Option<&OwnedDefinition> {
+        Some(self.definitions.range(..=point).next_back()?.1)
     }
 
     /// When a request that is being repeated was first sent.
@@ -60,15 +60,19 @@ impl Protection {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OwnedDefinition {
     pub(crate) definition: Definition,
+    /// A definition has only the names of attached services, which may be used again for other services.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) lenders: Lenders,
     /// Its size as JSON.
     pub(crate) bytes: u64,
 }
 
 impl OwnedDefinition {
-    pub(crate) fn new(definition: Definition) -> Self {
+    pub(crate) fn new(definition: Definition, lenders: Lenders) -> Self {
         let length = serde_json::to_vec(&definition).map_or(0, |json| json.len());
         Self {
             definition,
+            lenders,
             bytes: u64::try_from(length).unwrap_or(u64::MAX),
         }
     }

@@ -43,6 +43,9 @@ pub struct ServiceReference {
     pub service: ServiceName,
 }
 
+/// The origins of the services that an application uses of others, by its own names for them.
+pub type Lenders = BTreeMap<ServiceName, ServiceReference>;
+
 /// The valid password of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {

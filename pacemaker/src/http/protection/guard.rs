@@ -183,6 +183,9 @@ impl Guard {
         let now = self.api.replica.now();
         let is_approved = self.api.read(|state| state.is_approved(&repetition, now));
         // With another key, the same request is a new one, which must not use the backups of an earlier one.
+        // A stream is never repeated.
+        let is_stream = matches!(self.endpoint.body, BodyShape::Octets);
+        let own_key = own_key.or_else(|| is_stream.then(|| repetition.key.clone()));
         let id = Digest::of(format!("{} {own_key:?}", repetition.fingerprint).as_bytes());
         let makers = self.point_makers(request, caller, &mut needs, &id).await;
         for maker in makers.iter().filter(|_| !is_approved) {
