@@ -4,6 +4,7 @@
 
 mod advice;
 mod arguments;
+mod dockerfile;
 mod image;
 mod job;
 mod needs;

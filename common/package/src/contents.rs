@@ -50,7 +50,17 @@ pub struct Contents {
     pub(super) entries: Vec<Entry>,
     pub(super) skipped: Vec<SkippedFile>,
     pub(super) largest: Vec<LargeFile>,
+    hidden: Vec<PathBuf>,
     bytes: u64,
+}
+
+/// The paths of a project that are packed although `.gitignore` lists them.
+#[derive(Debug, Default)]
+pub struct Exemptions {
+    /// Single entries, such as the files that git tracks.
+    pub tracked: BTreeSet<PathBuf>,
+    /// The paths that a Dockerfile names. A directory is packed whole only if git ignores the directory itself.
+    pub named: BTreeSet<PathBuf>,
 }
 
 /// The origin of a directory.
@@ -67,7 +77,7 @@ pub(super) enum Origin {
 pub(super) struct Entry {
     pub(super) name: OsString,
     pub(super) kind: EntryKind,
-    /// True if `.pmignore` explicitly includes it.
+    /// True if `.pmignore` explicitly includes it, or it is ignored but a Dockerfile names it.
     pub(super) is_included: bool,
 }
 
@@ -113,16 +123,26 @@ impl Contents {
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
     pub fn from_source(directory: &Path) -> Result<Self, PackError> {
-        Self::read(directory, Origin::Source, &[PMIGNORE], &BTreeSet::new())
+        Self::read(
+            directory,
+            Origin::Source,
+            &[PMIGNORE],
+            &Exemptions::default(),
+        )
     }
 
-    /// Does the same for a project without a manifest, but also without what `.gitignore` lists. As in git, that does
-    /// not concern `tracked` files. Nor does it concern the `.htaccess` of a subdirectory, which may protect its files.
+    /// Does the same for a project without a manifest, but also without what `.gitignore` lists. That does
+    /// not concern the `exemptions`. Nor does it concern the `.htaccess` of a subdirectory, which may protect its files.
     ///
     /// # Errors
     /// The same as [`from_source`](Self::from_source).
-    pub fn from_project(directory: &Path, tracked: &BTreeSet<PathBuf>) -> Result<Self, PackError> {
-        Self::read(directory, Origin::Source, &[GITIGNORE, PMIGNORE], tracked)
+    pub fn from_project(directory: &Path, exemptions: &Exemptions) -> Result<Self, PackError> {
+        Self::read(
+            directory,
+            Origin::Source,
+            &[GITIGNORE, PMIGNORE],
+            exemptions,
+        )
     }
 
     /// Lists the result of a build, without [`EXCLUDED_NAMES`].
@@ -130,7 +150,7 @@ impl Contents {
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
     pub fn from_build(directory: &Path) -> Result<Self, PackError> {
-        Self::read(directory, Origin::Build, &[], &BTreeSet::new())
+        Self::read(directory, Origin::Build, &[], &Exemptions::default())
     }
 
     /// True if it has an entry at this path, or a link on the way.
@@ -178,6 +198,12 @@ impl Contents {
         each.collect()
     }
 
+    /// The paths that were left out only because of `.gitignore`, without the contents of directories.
+    #[must_use]
+    pub fn hidden_by_gitignore(&self) -> &[PathBuf] {
+        &self.hidden
+    }
+
     /// The size of the uncompressed archive.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -188,7 +214,7 @@ impl Contents {
         directory: &Path,
         origin: Origin,
         ignore_files: &'static [&'static str],
-        tracked: &BTreeSet<PathBuf>,
+        exemptions: &Exemptions,
     ) -> Result<Self, PackError> {
         let limits = match origin {
             Origin::Source => Limits::source(),
@@ -201,8 +227,10 @@ impl Contents {
             limits,
             rules: Rules::default(),
             own_rules: Rules::default(),
-            tracked,
+            exemptions,
             is_in_ignored: false,
+            is_in_named: false,
+            hidden: Vec::new(),
             bytes: 0,
             count: 0,
             largest: Vec::new(),
@@ -224,6 +252,7 @@ impl Contents {
             origin,
             entries,
             skipped: walk.skipped,
+            hidden: walk.hidden,
             largest: walk.largest,
             bytes: walk.bytes,
         })
@@ -240,9 +269,12 @@ struct Walk<'a> {
     rules: Rules,
     /// Only those of [`PMIGNORE`], which also apply to tracked files.
     own_rules: Rules,
-    tracked: &'a BTreeSet<PathBuf>,
-    /// True in a directory that is only packed for its tracked files.
+    exemptions: &'a Exemptions,
+    /// True in a directory that is only packed for its exempt files.
     is_in_ignored: bool,
+    /// True in an ignored directory that a Dockerfile names.
+    is_in_named: bool,
+    hidden: Vec<PathBuf>,
     bytes: u64,
     count: u64,
     largest: Vec<LargeFile>,
@@ -285,16 +317,26 @@ impl Walk<'_> {
         };
         let file_type = FileType::from_raw_mode(found.st_mode);
         let path = self.directory.join(&relative);
-        let verdict = self.rules.verdict(&path, file_type == FileType::Directory);
+        let is_directory = file_type == FileType::Directory;
+        let verdict = self.rules.verdict(&path, is_directory);
         let is_ignored = verdict == Verdict::Ignored || self.is_in_ignored;
-        if is_ignored && relative != Path::new(MANIFEST) && !self.is_exempt(&relative, file_type) {
-            return Ok(None);
+        let is_named =
+            self.is_in_named || (is_ignored && self.exemptions.named.contains(&relative));
+        if is_ignored && relative != Path::new(MANIFEST) {
+            if self.own_rules.verdict(&path, is_directory) == Verdict::Ignored {
+                return Ok(None);
+            }
+            if !is_named && !self.is_exempt(&relative) {
+                self.hidden.push(relative);
+                return Ok(None);
+            }
         }
         let kind = match file_type {
             FileType::Directory => {
-                let outer = std::mem::replace(&mut self.is_in_ignored, is_ignored);
+                let outer = (self.is_in_ignored, self.is_in_named);
+                (self.is_in_ignored, self.is_in_named) = (is_ignored, is_named);
                 let kind = self.subdirectory(parent, &relative, &name, &found)?;
-                self.is_in_ignored = outer;
+                (self.is_in_ignored, self.is_in_named) = outer;
                 kind
             }
             FileType::Symlink => self.link(parent, &relative, &name, &found)?,
@@ -314,22 +356,18 @@ impl Walk<'_> {
         Ok(Some(Entry {
             name,
             kind,
-            is_included: verdict == Verdict::Wanted,
+            is_included: is_named || verdict == Verdict::Wanted,
         }))
     }
 
-    /// True if `.gitignore` does not apply to a path, and [`PMIGNORE`] does not list it.
-    fn is_exempt(&self, relative: &Path, file_type: FileType) -> bool {
-        let mut following = self.tracked.range(relative.to_owned()..);
-        let is_tracked = following
-            .next()
-            .is_some_and(|path| path.starts_with(relative));
-        let verdict = self.own_rules.verdict(
-            &self.directory.join(relative),
-            file_type == FileType::Directory,
-        );
+    /// True if `.gitignore` does not apply to a path, or to something below it.
+    fn is_exempt(&self, relative: &Path) -> bool {
+        let leads_to = |paths: &BTreeSet<PathBuf>| {
+            let next = paths.range(relative.to_owned()..).next();
+            next.is_some_and(|path| path.starts_with(relative))
+        };
         let is_access_rule = relative.ends_with(".htaccess") && relative.components().count() > 1;
-        (is_tracked || is_access_rule) && verdict != Verdict::Ignored
+        is_access_rule || leads_to(&self.exemptions.tracked) || leads_to(&self.exemptions.named)
     }
 
     fn subdirectory(

@@ -8,6 +8,7 @@
 //! Symbolic links are packed and unpacked unchanged, wherever they lead. Applications may follow them, but nothing
 //! here ever does.
 
+mod build_context;
 mod contents;
 mod copy;
 mod error;
@@ -17,7 +18,8 @@ mod pack;
 mod rules;
 mod unpack;
 
-pub use contents::{Contents, EXCLUDED_NAMES, PMIGNORE, PULLED_HEADER};
+pub use build_context::BuildContext;
+pub use contents::{Contents, EXCLUDED_NAMES, Exemptions, PMIGNORE, PULLED_HEADER};
 pub use copy::{copy_tree, time_of_deployment};
 pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;

@@ -5,13 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use common::api::applications::Seeds;
+use common::application::image::ImageSource;
 use common::application::{Program, VersionSpec};
 use common::assignment::PackageReference;
 use common::id::ApplicationName;
 use common::size::ByteSize;
-use package::{Contents, GitIgnored, PMIGNORE, PackError, SkippedFile};
+use package::{Contents, Exemptions, GitIgnored, PMIGNORE, PackError, SkippedFile};
 use static_site::unsupported_rules;
 
+use super::dockerfile::{build_context, hidden_notice};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
@@ -52,10 +54,16 @@ impl Package {
         let is_recognized = manifest.is_recognized();
         let mounted = mounted_paths(&manifest.checked.spec);
         let needed = mounted.clone();
-        let (contents, git_ignored) = blocking(action, move || {
-            let contents = list(&source, is_recognized.then_some(needed))?;
+        let images = manifest.checked.spec.images();
+        let images: Vec<ImageSource> = images.map(|image| image.source.clone()).collect();
+        let (contents, git_ignored, hidden) = blocking(action, move || {
+            let (contents, hidden) = if is_recognized {
+                list_project(&source, needed, &images)?
+            } else {
+                (Contents::from_source(&source)?, None)
+            };
             let git_ignored = contents.git_ignored();
-            Ok((contents, git_ignored))
+            Ok((contents, git_ignored, hidden))
         })
         .await?;
         check_mounted(&contents, &mounted, action)?;
@@ -73,6 +81,7 @@ impl Package {
         progress.clear();
 
         let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
+        notices.extend(hidden);
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));
         notices.extend(
             git_ignored
@@ -161,11 +170,14 @@ fn mounted_paths(spec: &VersionSpec) -> Vec<PathBuf> {
     paths.map(|(_, source)| PathBuf::from(source)).collect()
 }
 
-/// Lists a source. Without a manifest, .gitignore applies, but not to what git tracks or what is `mounted`.
-fn list(source: &Path, mounted: Option<Vec<PathBuf>>) -> Result<Contents, PackError> {
-    let Some(mut pending) = mounted else {
-        return Contents::from_source(source);
-    };
+/// Lists a source without a manifest: .gitignore applies, but not to what git tracks, what is `mounted`, or what a
+/// Dockerfile names. Also returns the notice about what a Dockerfile's build does not get.
+fn list_project(
+    source: &Path,
+    mounted: Vec<PathBuf>,
+    images: &[ImageSource],
+) -> Result<(Contents, Option<String>), PackError> {
+    let mut pending = mounted;
     let mut needed = revision::listed_files(source, &["--recurse-submodules"]);
     pending.retain(|path| path != Path::new("."));
     while let Some(path) = pending.pop() {
@@ -178,7 +190,19 @@ fn list(source: &Path, mounted: Option<Vec<PathBuf>>) -> Result<Contents, PackEr
         }
         needed.insert(path);
     }
-    Contents::from_project(source, &needed)
+    let contexts = Vec::from_iter(
+        images
+            .iter()
+            .filter_map(|image| build_context(source, image)),
+    );
+    let named = contexts.iter().flat_map(|context| &context.named);
+    let exemptions = Exemptions {
+        tracked: needed,
+        named: named.cloned().collect(),
+    };
+    let contents = Contents::from_project(source, &exemptions)?;
+    let notice = hidden_notice(contents.hidden_by_gitignore(), &contexts);
+    Ok((contents, notice))
 }
 
 /// Refuses a package with which an image could not start.
