@@ -7,6 +7,8 @@ mod builds;
 #[cfg(test)]
 mod crash_output;
 #[cfg(test)]
+mod debian_packages;
+#[cfg(test)]
 mod disk_space;
 #[cfg(test)]
 mod faults;

@@ -25,7 +25,8 @@ newest_version() {
     is_debian || { "$PYTHON" -c "$INSTALLER" version "$@"; return; }
     use_release "$1"
     # Another maker's repository may be among the sources. It fails without Debian's signature, and is not used.
-    apt-get -qq update 2> /tmp/errors || true
+    # The node may be configured to accept unsigned lists, which only the command line overrides.
+    apt-get -qq update -oAcquire::Allow{Insecure,Weak,DowngradeToInsecure}Repositories=false 2> /tmp/errors || true
     apt-cache show --no-all-versions "$2" 2> /dev/null | sed -n -E 's/^Version: ([0-9]+:)?([0-9.]+).*/\2/p' | grep . ||
         { cat /tmp/errors >&2 && return 1; }
 }
@@ -42,5 +43,6 @@ unpack() {
     fi
     for file in /tmp/apt/archives/*.deb; do
         dpkg-deb --extract "$file" "$3"
+        rm "$file"
     done
 }
