@@ -1,6 +1,7 @@
 //! A project on the user's machine: its files, its manifest and its origin.
 
 pub(crate) mod current;
+pub(crate) mod dockerfile;
 pub(crate) mod manifest;
 pub(crate) mod origin;
 pub(crate) mod recognition;

@@ -4,7 +4,6 @@
 
 mod advice;
 mod arguments;
-mod dockerfile;
 mod image;
 mod job;
 mod needs;

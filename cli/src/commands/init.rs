@@ -15,6 +15,7 @@ use package::PMIGNORE;
 use project::{DetectedProject, Needs, Toolchains};
 
 use crate::error::{CommandError, CommandResult, code};
+use crate::projects::dockerfile::build_context;
 use crate::projects::manifest::MANIFEST_FILE;
 use crate::projects::recognition::{ApproachArguments, RecognitionOptions, recognise};
 use crate::projects::revision;
@@ -48,7 +49,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
         }
         _ => CommandError::file(&action, &error),
     })?;
-    let ignored = write_pmignore(directory)
+    let ignored = write_pmignore(directory, &detected.manifest)
         .map_err(|error| CommandError::file(format!("write {PMIGNORE}"), &error))?;
     let report = serde_json::json!({
         "path": path,
@@ -191,7 +192,7 @@ fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
 
 /// Copies .gitignore to .pmignore, because git's file has no effect next to a manifest. Returns true if the file was
 /// written.
-fn write_pmignore(directory: &Path) -> io::Result<bool> {
+fn write_pmignore(directory: &Path, manifest: &str) -> io::Result<bool> {
     let (pmignore, gitignore) = (directory.join(PMIGNORE), directory.join(".gitignore"));
     if pmignore.exists() || !gitignore.exists() {
         return Ok(false);
@@ -199,15 +200,29 @@ fn write_pmignore(directory: &Path) -> io::Result<bool> {
     let mut text = fs::read(gitignore)?;
     // Lines cannot be added to a file in UTF-16.
     if !text.contains(&0) {
-        text.extend(exceptions(directory).bytes());
+        text.extend(exceptions(directory, manifest).bytes());
     }
     fs::write(pmignore, text).map(|()| true)
 }
 
 /// The lines for files that are deployed without a manifest, although .gitignore lists them.
-fn exceptions(directory: &Path) -> String {
-    let tracked =
+fn exceptions(directory: &Path, manifest: &str) -> String {
+    let is_ignored = |path: &&Path| {
+        let git_args = ["check-ignore", "--no-index", "--", &path.to_string_lossy()];
+        path.file_name().is_some() && revision::git(directory, &git_args).is_some()
+    };
+    let mut tracked =
         revision::listed_files(directory, &["--cached", "--ignored", "--exclude-standard"]);
+    let checked = manifest::parse(manifest);
+    let images = checked
+        .iter()
+        .flat_map(|checked| checked.spec.image_sources());
+    let contexts = images.filter_map(|image| build_context(directory, image));
+    tracked.extend(
+        contexts
+            .flat_map(|context| context.named)
+            .filter(|path| is_ignored(&path.as_path())),
+    );
     let parents: BTreeSet<&Path> = tracked
         .iter()
         .flat_map(|path| path.ancestors().skip(1))
@@ -219,15 +234,6 @@ fn exceptions(directory: &Path) -> String {
                 text.replace(*special, &format!("\\{special}"))
             })
     };
-    let is_ignored = |parent: &&Path| {
-        let git_args = [
-            "check-ignore",
-            "--no-index",
-            "--",
-            &parent.to_string_lossy(),
-        ];
-        parent.file_name().is_some() && revision::git(directory, &git_args).is_some()
-    };
     // No line can include a file of an ignored directory.
     let parents = parents
         .into_iter()
@@ -235,5 +241,7 @@ fn exceptions(directory: &Path) -> String {
         .map(|parent| format!("!/{0}/\n/{0}/*\n", pattern(parent)));
     let files = tracked.iter().map(|path| format!("!/{}\n", pattern(path)));
     let lines: String = parents.chain(files).collect();
-    format!("\n# Access rules, and files that git tracks all the same.\n!*/**/.htaccess\n{lines}")
+    format!(
+        "\n# Access rules, and files that git tracks or a Dockerfile copies.\n!*/**/.htaccess\n{lines}"
+    )
 }

@@ -13,9 +13,9 @@ use common::size::ByteSize;
 use package::{Contents, Exemptions, GitIgnored, PMIGNORE, PackError, SkippedFile};
 use static_site::unsupported_rules;
 
-use super::dockerfile::{build_context, hidden_notice};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
+use crate::projects::dockerfile::{build_context, hidden_notice};
 use crate::projects::manifest::Manifest;
 use crate::projects::revision;
 use crate::projects::temporary::TemporaryFile;

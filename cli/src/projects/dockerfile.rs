@@ -20,7 +20,7 @@ const PLATFORM: [(&str, &str); 3] = [
 ];
 
 /// The context of an image that is built. The build reports a Dockerfile that cannot be read.
-pub(super) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildContext> {
+pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildContext> {
     let ImageSource::Dockerfile {
         context,
         file,
@@ -84,7 +84,7 @@ fn expand(word: &str, variables: &BTreeMap<String, String>) -> String {
 }
 
 /// Names the `hidden` paths that `docker build` would get.
-pub(super) fn hidden_notice(hidden: &[PathBuf], contexts: &[BuildContext]) -> Option<String> {
+pub(crate) fn hidden_notice(hidden: &[PathBuf], contexts: &[BuildContext]) -> Option<String> {
     let mut paths = hidden
         .iter()
         .filter(|path| contexts.iter().any(|context| context.contains(path)));
