@@ -67,7 +67,8 @@ pub fn fixed_port(output: &str) -> Option<u16> {
 /// True if a build could not get the image that its `Dockerfile` begins with.
 #[must_use]
 pub fn lacks_base_image(output: &str) -> bool {
-    output.contains("creating build container")
+    output.contains("failed to resolve source metadata")
+        || output.contains("creating build container")
 }
 
 /// True for a page that a framework shows in debug mode.

@@ -31,9 +31,7 @@ const fn part(markers: &'static str, apt: &'static str, dnf: &'static str) -> Pa
 }
 
 /// The names of what `pm up` installs.
-pub const STANDARD: [&str; 7] = [
-    "network", "tools", "compiler", "python", "node", "buildah", "postgres",
-];
+pub const STANDARD: [&str; 6] = ["network", "tools", "compiler", "python", "node", "postgres"];
 
 /// Everything that can be installed.
 #[rustfmt::skip]
@@ -45,6 +43,7 @@ pub const ALL: &[Software] = &[
     Software { names: &["tools", "git"], runtime: None, parts: &[
         part("update-ca-certificates update-ca-trust", "ca-certificates", "ca-certificates"),
         part("git", "git", "git-core"),
+        part("gpgv sqv", "gpgv", "/usr/bin/gpgv"),
         part("tar", "tar", "tar"),
         part("unzip", "unzip", "unzip"),
         part("xz", "xz-utils", "xz"),
@@ -129,7 +128,7 @@ impl Software {
     /// True if the node has noticed it, as far as its description can show that.
     #[must_use]
     pub fn is_ready_on(&self, node: &NodeDescription) -> bool {
-        if [Capability::Network, Capability::Buildah]
+        if [Capability::Network, Capability::Dockerfiles]
             .map(Capability::version)
             .contains(&self.name())
         {

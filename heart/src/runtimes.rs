@@ -375,7 +375,7 @@ pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> 
         versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
             versions.extend(
-                crate::packages::image::abilities(settings.isolation)
+                crate::packages::image::abilities(settings)
                     .map(|ability| ability.version().to_owned()),
             );
             versions.extend(toolchain_abilities(settings).map(str::to_owned));

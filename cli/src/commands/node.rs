@@ -209,7 +209,7 @@ fn containers(versions: &[String]) -> [(&'static str, String); 5] {
         ("images", Capability::Images),
         ("own networks", Capability::Network),
         ("confinement", Capability::Isolation),
-        ("Dockerfiles", Capability::Buildah),
+        ("Dockerfiles", Capability::Dockerfiles),
         ("apt", Capability::Apt),
     ]
     .map(|(name, ability)| {

@@ -1,4 +1,4 @@
-//! A project whose `Dockerfile` is built with `buildah`, and the choice between that and a translation.
+//! A project whose `Dockerfile` is built as an image, and the choice between that and a translation.
 
 use std::path::Path;
 
@@ -217,7 +217,7 @@ pub(crate) fn is_preferred(source: &Source<'_>, translation: &Draft) -> bool {
     let keeps_files = source.has_current_plan()
         || !translation.is_translated
             && (translation.keep.is_empty() || !own_volumes(source).is_empty());
-    source.supports(Capability::Buildah)
+    source.supports(Capability::Dockerfiles)
         && keeps_files
         && !(source.is_planned() && docker::is_for_development(source))
 }
@@ -227,7 +227,7 @@ pub(crate) fn explain_translation(source: &Source<'_>, draft: &mut Draft) {
     if is_expected(source) {
         draft.notice(format!(
             "{FILE} is not built as an image, because that takes a node with {}",
-            Capability::Buildah.needs()
+            Capability::Dockerfiles.needs()
         ));
     }
 }

@@ -171,7 +171,7 @@ pub(super) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
         .get("image")
         .and_then(Node::text)
         .unwrap_or_default();
-    source.supports(Capability::Buildah)
+    source.supports(Capability::Dockerfiles)
         && service.value.get("build").is_none()
         && product_of(image).eq_ignore_ascii_case(name)
 }

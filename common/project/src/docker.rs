@@ -1,5 +1,5 @@
 //! `Dockerfile`s that begin with the official image of a language. They are translated, and run on the system of the
-//! nodes. Others are built with `buildah` (`image`).
+//! nodes. Others are built as images (`image`).
 
 mod command;
 mod copy;

@@ -76,7 +76,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         return from_compose();
     }
     let is_new_divio = source.approach == Approach::Best
-        && source.supports(Capability::Buildah)
+        && source.supports(Capability::Dockerfiles)
         && from_divio().is_some();
     let native = from_language(name, source);
     let kept = native.as_ref().map_or(&[][..], |draft| &draft.keep);

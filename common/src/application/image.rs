@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! tag ──pacemaker──► digest, volumes, port ──build──► layers in the package ──heart──► the root of a sandbox
-//! Dockerfile ──────────────────────────────buildah──►
+//! Dockerfile ─────────────────────────────BuildKit──►
 //! ```
 //! To read how an image is deployed, read `pacemaker/src/duties/images.rs`, `heart/src/builds/build/images.rs` and
 //! `heart/src/packages/image.rs`, in this order.
@@ -47,8 +47,8 @@ pub enum Capability {
     Images,
     /// Giving an instance its own network.
     Network,
-    /// Building Dockerfiles.
-    Buildah,
+    /// Building Dockerfiles, with any builder. Its released version is `buildah`.
+    Dockerfiles,
     /// Installing Debian packages for one application.
     Apt,
     /// Running images with the parameters of [`ContainerSpec`].
@@ -68,7 +68,7 @@ impl Capability {
         match self {
             Self::Images => "1",
             Self::Network => "network",
-            Self::Buildah => "buildah",
+            Self::Dockerfiles => "buildah",
             Self::Apt => "apt",
             Self::Compose => "compose",
             Self::Isolation => "isolation",
@@ -85,7 +85,9 @@ impl Capability {
             Self::Network => {
                 "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"
             }
-            Self::Buildah => "buildah (`pm runtime add buildah`) and an agent that runs as root",
+            Self::Dockerfiles => {
+                "an agent that runs as root, and either toolchains or buildah (`pm runtime add buildah`)"
+            }
             Self::Isolation => {
                 "a current `pm` whose agent runs as root and has sandboxes, and iproute2 and nftables (`pm runtime add network`)"
             }
@@ -304,7 +306,7 @@ impl VersionSpec {
             (self.images().next().is_some(), Capability::Images),
             (
                 self.images().any(|image| image.source.is_built()),
-                Capability::Buildah,
+                Capability::Dockerfiles,
             ),
             (has_apt, Capability::Apt),
         ]

@@ -93,6 +93,12 @@ const fn postgres(name: &'static str, title: &'static str, packages: &'static [&
         ..conda(name, title, packages) }
 }
 
+/// The builder of Dockerfiles, which no manifest asks for. Its script in `heart::toolchains` names its packages.
+pub static BUILDKIT: Tool = Tool {
+    origin: Origin::Debian,
+    ..conda("buildkit", "BuildKit", &[])
+};
+
 /// All tools, in the order in which they are fetched: npm needs Node.js. Later ones come first in the `PATH`.
 #[rustfmt::skip]
 pub const TOOLS: &[Tool] = &[

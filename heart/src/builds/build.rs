@@ -9,6 +9,7 @@
 //! instance.
 
 mod apt;
+mod builder;
 mod diagnosis;
 mod dockerfile;
 mod images;

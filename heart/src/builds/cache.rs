@@ -76,10 +76,12 @@ impl Cache {
     }
 
     /// Clears the cache if it is too large, which takes a walk through all its files. While the disk has room, the
-    /// images of `buildah` get as much extra space as pulled layers.
+    /// layers of Dockerfiles get as much extra space as pulled layers.
     pub(super) fn prune(&self) -> io::Result<()> {
-        let has_images = self.0.join("buildah").exists() && disk_fill(&self.0).excess() == 0;
-        let images = if has_images {
+        let has_images = ["buildkit", "buildah"]
+            .iter()
+            .any(|builder| self.0.join(builder).exists());
+        let images = if has_images && disk_fill(&self.0).excess() == 0 {
             layers::max_bytes(&self.0)
         } else {
             0

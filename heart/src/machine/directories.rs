@@ -100,6 +100,11 @@ impl Directories {
         self.root.join("data")
     }
 
+    /// The toolchain that builds Dockerfiles.
+    pub(crate) fn builder(&self) -> PathBuf {
+        self.root.join("builder")
+    }
+
     /// The caches of all applications.
     pub(crate) fn caches(&self) -> PathBuf {
         self.root.join("cache")

@@ -3,7 +3,7 @@
 //! ```text
 //! package: .pm-images/<key>/{manifest.json, <digest>…} ──unpack──► the tree of a version ──► the root of a sandbox
 //! ```
-//! A package has the layers as the registry or `buildah` wrote them, which keeps owners and hard links without another
+//! A package has the layers as the registry or the builder wrote them, which keeps owners and hard links without another
 //! format. Nothing in them is trusted. `launch` turns the configuration into a sandbox, and `volumes` fills new volumes.
 
 pub(crate) mod accounts;
@@ -28,7 +28,7 @@ use rustix::process::geteuid;
 use serde::Deserialize;
 
 use self::accounts::Account;
-use crate::config::Isolation;
+use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::kernel;
@@ -42,7 +42,9 @@ pub(crate) const IMAGES: &str = ".pm-images";
 pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// The abilities of this node.
-pub(crate) fn abilities(isolation: Isolation) -> impl Iterator<Item = Capability> {
+pub(crate) fn abilities(settings: &SandboxSettings) -> impl Iterator<Item = Capability> {
+    let isolation = settings.isolation;
+    let fetches_builder = geteuid().is_root() && settings.toolchains != ToolchainChannel::Off;
     let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
     [
         (Capability::Compose, true),
@@ -51,7 +53,10 @@ pub(crate) fn abilities(isolation: Isolation) -> impl Iterator<Item = Capability
             Capability::Isolation,
             isolation != Isolation::None && supports_own_networks() && kernel::can_confine(),
         ),
-        (Capability::Buildah, as_root("buildah")),
+        (
+            Capability::Dockerfiles,
+            fetches_builder || as_root("dockerd") || as_root("buildah"),
+        ),
         // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.
         (
             Capability::Apt,
@@ -60,6 +65,13 @@ pub(crate) fn abilities(isolation: Isolation) -> impl Iterator<Item = Capability
     ]
     .into_iter()
     .filter_map(|(ability, has_it)| has_it.then_some(ability))
+}
+
+/// The name that images have for this node's processor.
+pub(crate) fn node_architecture() -> String {
+    std::env::consts::ARCH
+        .replace("x86_64", "amd64")
+        .replace("aarch64", "arm64")
 }
 
 /// The failure on a node that cannot isolate applications.

@@ -72,7 +72,7 @@ const REFUSED_FAMILIES: [libc::c_int; 2] = [libc::AF_VSOCK, libc::AF_ALG];
 pub(super) enum CallFilter {
     /// Those of ordinary programs.
     Application,
-    /// Also those with which `buildah` runs containers.
+    /// Also those with which the builder of a Dockerfile runs its steps.
     ImageBuild,
 }
 

@@ -1,4 +1,4 @@
-//! The range of users that images, `buildah` and `apt-get` need, in a user namespace.
+//! The range of users that images, their builders and `apt-get` need, in a user namespace.
 //!
 //! Root inside is the application's ordinary user outside. The other IDs depend only on the application's number, so
 //! they are the same on every node. The namespace owns none of the sandbox's other namespaces: its root cannot change
@@ -59,7 +59,7 @@ pub struct UserRange {
     pub group: u32,
     /// Its other groups.
     pub groups: Vec<u32>,
-    /// True for `buildah`, which has all rights in the namespace, and mounts in a copy of the sandbox's mounts.
+    /// True for a builder, which has all rights in the namespace, and mounts in a copy of the sandbox's mounts.
     pub may_mount: bool,
 }
 

@@ -13,7 +13,7 @@ use common::id::{ApplicationId, InstanceId};
 use common::instance::{Failure, FailureCode};
 use common::manifest::runtime::PYTHON;
 use common::time::Span;
-use common::toolchain::tools::Origin;
+use common::toolchain::tools::{BUILDKIT, Origin};
 use common::toolchain::{Tool, directory, range};
 use host::{remove_if_present, set_owner};
 
@@ -37,7 +37,8 @@ const INSTALL_TIMEOUT: Span = Span::seconds(1_200);
 /// The file to which the script writes the versions.
 const VERSIONS: &str = "versions";
 /// The variables of the agent that the script gets too.
-const AGENT_VARIABLES: [&str; 7] = [
+const AGENT_VARIABLES: [&str; 8] = [
+    "DEBIAN_CHECK_VALID_UNTIL",
     "DEBIAN_MIRROR",
     "http_proxy",
     "https_proxy",
@@ -65,6 +66,10 @@ impl OriginScript<'_> {
         let source = match self.tool.origin {
             Origin::CondaForge => include_str!("sources/conda.sh"),
             Origin::Npm => include_str!("sources/npm.sh"),
+            Origin::Debian if self.tool.name == BUILDKIT.name => concat!(
+                include_str!("sources/apt.sh"),
+                include_str!("sources/buildkit.sh")
+            ),
             Origin::Debian if self.tool.runtime.is_some() => concat!(
                 include_str!("sources/apt.sh"),
                 include_str!("sources/php.sh")
@@ -178,6 +183,12 @@ impl OriginScript<'_> {
             Origin::Debian => Some(include_str!("sources/debian.py")),
             Origin::Npm => None,
         };
+        if self.tool.origin == Origin::Debian {
+            environment.insert(
+                "DEBIAN_KEYS".to_owned(),
+                include_str!("sources/debian-keys.txt").to_owned(),
+            );
+        }
         if let Some(installer) = installer {
             let python = runtimes::newest_program(PYTHON).unwrap_or_else(|| "python3".into());
             environment.extend([

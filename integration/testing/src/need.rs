@@ -20,6 +20,9 @@ programs! {
     APACHE: "apache2" from "apache2-bin",
     APPARMOR_PARSER: "apparmor_parser" from "apparmor",
     APT: "apt-get" from "apt",
+    GPG: "gpg" from "gnupg",
+    GPGV: "gpgv" from "gpgv",
+    SQV: "sqv" from "sqv",
     BUILDAH: "buildah" from "buildah",
     BUSYBOX: "busybox" from "busybox-static",
     CERTUTIL: "certutil" from "libnss3-tools",
@@ -97,6 +100,8 @@ pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
 pub const POSTGRES_17: Need = new("PostgreSQL 17 and an older one", INSTALL, || {
     existing("/opt/paasmaker-tests/postgresql-17")
 });
+/// The builder of Dockerfiles, as a node fetches it.
+pub const BUILDKIT: Need = new("BuildKit", INSTALL, || cached("buildkit"));
 /// The storage of a registry with the image `mongo:8.0`.
 pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || {
     cached("mongodb-registry")

@@ -1,6 +1,8 @@
 //! Container images, Dockerfiles, compose files, own networks and Debian packages.
 
+mod buildkit;
 mod dockerfiles;
+mod oracle;
 pub(crate) mod registry;
 
 use std::fs;
@@ -35,6 +37,13 @@ ENTRYPOINT ["/httpd", "-f", "-h", "/www"]
 
 /// A cluster for which the registry stands in for Docker Hub.
 pub(crate) async fn cluster() -> Result<(DevProcess, Registry)> {
+    let (dev, registry) = cluster_with_buildah().await?;
+    buildkit::preload(&dev)?;
+    Ok((dev, registry))
+}
+
+/// The same with a node that cannot fetch BuildKit.
+async fn cluster_with_buildah() -> Result<(DevProcess, Registry)> {
     let registry = Registry::start().await?;
     let dev = DevProcess::start().await?;
     let refused = dev

@@ -134,7 +134,7 @@ impl Process {
                 .and_then(Value::as_str)
             {
                 Some(image) => format!("`{name}` runs the image {image}"),
-                None => format!("`{name}` is built with buildah"),
+                None => format!("`{name}` is built as an image"),
             },
         }
     }

@@ -1,4 +1,4 @@
-//! The configuration of an image, as registries and `buildah` store it.
+//! The configuration of an image, as registries and builders store it.
 
 use std::collections::BTreeMap;
 

@@ -1,82 +1,210 @@
-//! Adapts a Dockerfile to the node's `buildah`, which is often years older than the syntax that users write.
+//! Builds a Dockerfile inside the build's sandbox, with the first builder that can build it correctly.
 //!
 //! ```text
-//! Dockerfile ──parse──► instructions ──rewrite──► <build>/rewritten/{Dockerfile, <digest>/<here-document>}
+//! the fetched BuildKit ─► the programs of an installed Docker ─► an installed buildah
 //! ```
-//! `buildah.sh` builds the rewritten file if there is one. Its directory is a second build context, so the source stays
-//! as it is.
+//! Each builder turns the file into a [`Recipe`], or refuses a line. Its script runs after `setup.sh`, with the
+//! variables of `environment`, and leaves the image in `/tmp/image`.
 
-mod rewrite;
+mod buildah;
+mod buildkit;
+mod environment;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _, Write as _};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
+use common::application::ShellScript;
 use common::application::image::RegistryAccess;
+use common::assignment::AssignedBuild;
 use common::instance::{Failure, FailureCode};
 use host::remove_if_present;
-use node::registry::{RegistryError, RemoteImage};
 use package::{ImageTree, Limits};
 use rustix::fs::OFlags;
+use tokio_util::sync::CancellationToken;
 
-use super::blocking;
-use super::images::node_architecture;
+use self::buildkit::Engine;
+use super::{Shared, aborted, blocking, contained};
 use crate::failure::failure;
+use crate::instances::execute::own_network::OwnPorts;
 use crate::machine::directories::WorkDirectory;
-use crate::machine::tools::run_tool;
-use crate::sandbox::Mount;
-use rewrite::{BuildInputs, Rewritten, SCRIPT, Variables, WORKING_DIRECTORY, rewrite};
+use crate::machine::tools::find_tool;
+use crate::packages::image::needs_sandbox;
+use crate::sandbox::{Mount, UserRange};
 
-/// The directory in which `buildah.sh` expects the rewritten file.
-const SANDBOX_PATH: &str = "/run/paasmaker/rewritten";
+/// The directory in which `setup.sh` expects the files of a recipe.
+const SANDBOX_PATH: &str = "/run/paasmaker/dockerfile";
 
-/// A larger file is built as it is. The longest real ones have some ten kilobytes.
-const FILE_MAX_BYTES: u64 = 1 << 20;
+/// The largest Dockerfile. The longest real ones have some ten kilobytes.
+const FILE_MAX_BYTES: u64 = 16 << 20;
 
-/// Rewrites the Dockerfile at `file` in the source for the stage `target`. Returns the mount of the result; none if
-/// nothing had to change.
-pub(super) async fn adapt(
-    directory: &WorkDirectory,
-    (file, target): (&str, Option<&str>),
-    arguments: Variables,
-    registries: &[RegistryAccess],
-) -> Result<Option<Mount>, Failure> {
-    let (code, path) = (directory.code(), file.to_owned());
-    let reading = host::blocking(move || Ok((read(&code, &path)?, buildah_version())));
-    // If the file is missing or is not text, `buildah.sh` deals with it.
-    let Ok((text, version)) = reading.await else {
-        return Ok(None);
-    };
-    let mut inputs = BuildInputs {
-        version,
-        architecture: node_architecture(),
-        arguments,
-        target: target.unwrap_or_default().to_owned(),
-        images: BTreeMap::new(),
-    };
-    let refused = |error| failure(FailureCode::PrepareFailed, format!("{file}:{error}"));
-    let mut rewritten = rewrite(&text, &inputs).map_err(refused)?;
-    if !rewritten.needed_images.is_empty() {
-        for name in rewritten.needed_images {
-            let variables = Box::pin(variables_of(&name, registries)).await;
-            let variables = variables.map_err(|error| {
-                let text = format!("could not read the variables of {name}: {error}");
-                failure(FailureCode::FetchFailed, text)
-            })?;
-            inputs.images.insert(name, variables);
+/// The name of a recipe's file that a step executes. No here-document has this name.
+const SCRIPT: &str = "=script";
+
+type Variables = BTreeMap<String, String>;
+
+/// The build of one Dockerfile.
+pub(super) struct DockerfileBuild<'a> {
+    pub(super) heart: &'a Shared,
+    pub(super) assigned: &'a AssignedBuild,
+    pub(super) directory: &'a WorkDirectory,
+    pub(super) cancelled: &'a CancellationToken,
+    pub(super) registries: &'a [RegistryAccess],
+    pub(super) context: &'a str,
+    pub(super) file: &'a str,
+    /// The stage to build; empty for the last one.
+    pub(super) target: &'a str,
+    /// The build arguments of the manifest.
+    pub(super) arguments: &'a Variables,
+}
+
+/// Everything that one builder needs for a Dockerfile.
+#[derive(Debug, Default)]
+struct Recipe {
+    script: &'static str,
+    /// `Dockerfile` and the files that it refers to, by their paths.
+    files: BTreeMap<String, String>,
+    variables: Variables,
+    /// The builder's programs, unless the node has installed them.
+    programs: Option<Mount>,
+    notices: Vec<String>,
+}
+
+/// An instruction that a builder lacks, or would get wrong.
+#[derive(Debug, thiserror::Error)]
+#[error("{line}: {reason}")]
+struct Refusal {
+    line: usize,
+    reason: String,
+}
+
+impl DockerfileBuild<'_> {
+    /// Builds the image into the build's `/tmp/image`. Returns the length of the job's log.
+    pub(super) async fn run(&self) -> Result<u64, Failure> {
+        let text = self.read().await?;
+        let fetching = self
+            .heart
+            .image_builder(self.assigned, self.directory, self.cancelled);
+        let fetched = Box::pin(fetching).await;
+        let engines = fetched
+            .iter()
+            .map(Engine::fetched)
+            .chain(Engine::installed().await);
+        let (engines, unfetched) = (Vec::from_iter(engines), fetched.err());
+        // The first reason why an engine did not build it.
+        let mut obstacle = None;
+        let notice = |builder: &str, obstacle: Option<&Failure>| {
+            let reason = &obstacle.or(unfetched.as_ref())?.message;
+            Some(format!("building with this node's {builder}: {reason}"))
+        };
+        for engine in engines {
+            let failure = match self.until_cancelled(engine.recipe(self, &text)).await {
+                Ok(recipe) => match self
+                    .follow(recipe, notice("Docker", obstacle.as_ref()))
+                    .await
+                {
+                    Err(failure)
+                        if fs::remove_file(self.directory.temporary().join("not-started"))
+                            .is_ok() =>
+                    {
+                        Failure {
+                            message: "could not start BuildKit".to_owned(),
+                            ..failure
+                        }
+                    }
+                    outcome => {
+                        return outcome.map_err(|failure| buildkit::explain(failure, self.file));
+                    }
+                },
+                Err(refusal) => refusal,
+            };
+            obstacle.get_or_insert(failure);
         }
-        rewritten = rewrite(&text, &inputs).map_err(refused)?;
+        if find_tool("buildah").is_none() {
+            return Err(obstacle.unwrap_or_else(|| without_builder(unfetched)));
+        }
+        let notice = notice(
+            "buildah, whose results can differ from Docker's",
+            obstacle.as_ref(),
+        );
+        let recipe = self.until_cancelled(buildah::recipe(self, &text)).await;
+        self.follow(
+            recipe.map_err(|refusal| obstacle.unwrap_or(refusal))?,
+            notice,
+        )
+        .await
     }
-    if rewritten.text == text.trim_start_matches('\u{feff}') {
-        return Ok(None);
+
+    async fn until_cancelled(
+        &self,
+        planning: impl Future<Output = Result<Recipe, Failure>>,
+    ) -> Result<Recipe, Failure> {
+        self.cancelled
+            .run_until_cancelled(Box::pin(planning))
+            .await
+            .ok_or_else(aborted)?
     }
-    let outside = directory.root().join("rewritten");
-    let mount = Mount::read(&outside, SANDBOX_PATH);
-    blocking(move || write(&rewritten, &outside)).await?;
-    Ok(Some(mount))
+
+    async fn read(&self) -> Result<String, Failure> {
+        let (source, file) = (self.directory.code(), self.file.to_owned());
+        let reading = host::blocking(move || read(&source, &file));
+        reading.await.map_err(|error| {
+            let text = if error.kind() == io::ErrorKind::NotFound {
+                format!("the source has no {}", self.file)
+            } else {
+                format!("could not read {}: {error}", self.file)
+            };
+            failure(FailureCode::PrepareFailed, text)
+        })
+    }
+
+    fn refused(&self, refusal: &Refusal) -> Failure {
+        failure(
+            FailureCode::PrepareFailed,
+            format!("{}:{refusal}", self.file),
+        )
+    }
+
+    /// Runs a builder's script.
+    async fn follow(&self, mut recipe: Recipe, notice: Option<String>) -> Result<u64, Failure> {
+        let (heart, assigned, directory) = (self.heart, self.assigned, self.directory);
+        let script = [ShellScript {
+            commands: vec![
+                include_str!("dockerfile/setup.sh").to_owned(),
+                recipe.script.to_owned(),
+            ],
+        }];
+        let (mut scripts, _) = heart.scripts_of(assigned, directory)?;
+        recipe.notices.extend(notice);
+        (scripts.environment, scripts.secrets) = self.environment(&recipe);
+        scripts.arguments = [self.context, self.file, self.target]
+            .map(str::to_owned)
+            .into();
+        scripts.scripts = &script;
+
+        let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
+        sandbox.users = Some(UserRange {
+            may_mount: true,
+            ..UserRange::of(assigned.subject.application_id, sandbox.user)
+        });
+        heart
+            .add_network(
+                sandbox,
+                &contained(assigned, directory),
+                &OwnPorts::default(),
+            )
+            .await?;
+        let outside = directory.root().join("dockerfile");
+        sandbox.mounts.push(Mount::read(&outside, SANDBOX_PATH));
+        sandbox.mounts.extend(recipe.programs);
+        blocking(move || write(&recipe.files, &outside)).await?;
+
+        Box::pin(heart.show(assigned, directory, &scripts, self.cancelled)).await
+    }
 }
 
 /// Reads a file of the source, whose links must not lead to the node's files.
@@ -85,42 +213,28 @@ fn read(source: &Path, file: &str) -> io::Result<String> {
     let mut limited = tree
         .resolve(Path::new(file), OFlags::NONBLOCK)?
         .take(FILE_MAX_BYTES);
-    let mut text = String::new();
-    limited.read_to_string(&mut text)?;
+    let mut bytes = Vec::new();
+    limited.read_to_end(&mut bytes)?;
     if limited.limit() == 0 {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    Ok(text)
+    // Docker accepts an older code page, which mostly occurs in comments.
+    let decoded = common::text::decode(&bytes);
+    Ok(decoded.unwrap_or_else(|_| bytes.into_iter().map(char::from).collect()))
 }
 
-/// The minor version of `buildah`. An unknown one counts as new, so that nothing is refused by mistake.
-fn buildah_version() -> u32 {
-    let output = run_tool("buildah", &["--version"], "").unwrap_or_default();
-    let rest = output.strip_prefix("buildah version 1.");
-    rest.and_then(|rest| rest.split('.').next()?.parse().ok())
-        .unwrap_or(u32::MAX)
-}
-
-async fn variables_of(
-    name: &str,
-    registries: &[RegistryAccess],
-) -> Result<Variables, RegistryError> {
-    let image = RemoteImage::new(name, registries)?;
-    let config = image.config(&image.digest().await?).await?;
-    let pairs = config
-        .variables()
-        .chain([(WORKING_DIRECTORY, config.directory())]);
-    Ok(pairs
-        .map(|(name, value)| (name.into(), value.into()))
-        .collect())
+fn without_builder(unfetched: Option<Failure>) -> Failure {
+    let mut failure = unfetched.unwrap_or_else(aborted);
+    failure
+        .message
+        .push_str(". `pm runtime add buildah` installs another builder");
+    failure
 }
 
 /// Writes the files with Docker's modes, whatever the agent's umask is.
-fn write(rewritten: &Rewritten, target: &Path) -> io::Result<()> {
+fn write(files: &BTreeMap<String, String>, target: &Path) -> io::Result<()> {
     remove_if_present(target)?;
-    let documents = rewritten.documents.iter();
-    let files = documents.map(|(path, text)| (path.as_str(), text));
-    for (path, text) in files.chain([("Dockerfile", &rewritten.text)]) {
+    for (path, text) in files {
         let path = target.join(path);
         for directory in [target, path.parent().unwrap_or(target)] {
             fs::create_dir_all(directory)?;
@@ -128,13 +242,9 @@ fn write(rewritten: &Rewritten, target: &Path) -> io::Result<()> {
         }
         let mut file = File::create(&path)?;
         file.write_all(text.as_bytes())?;
-        let is_script = path.ends_with(SCRIPT);
-        file.set_permissions(Permissions::from_mode(if is_script {
-            0o755
-        } else {
-            0o644
-        }))?;
-        if is_script {
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        if path.ends_with(SCRIPT) {
+            file.set_permissions(Permissions::from_mode(0o755))?;
             // Some versions of buildah put the time of a mounted file into the key of their cache.
             file.set_modified(SystemTime::UNIX_EPOCH)?;
         }
@@ -142,5 +252,61 @@ fn write(rewritten: &Rewritten, target: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Adds the remedy if the builder was refused by a registry in a confined network. The operators of a workspace choose
+/// its registries, so they are not opened automatically.
+pub(super) fn explain_closed_registry(mut failure: Failure, assigned: &AssignedBuild) -> Failure {
+    let is_confined = assigned
+        .network
+        .as_ref()
+        .is_some_and(|network| network.is_confined);
+    let mut lines = failure.message.lines().chain(failure.output_tail.lines());
+    let refused = lines.find_map(|line| {
+        let (_, rest) = line.split_once("/v2/")?.1.split_once("dial tcp ")?;
+        let (address, _) = rest.split_once(": connect: connection refused")?;
+        address.parse::<SocketAddr>().ok()
+    });
+    if let Some(address) = refused
+        && is_confined
+    {
+        failure.message = format!(
+            "{}: if the registry is on a node, an administrator must open it with `pm cluster isolate open {address}`",
+            failure.message
+        );
+    }
+    failure
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_linked_dockerfile_is_read_only_inside_the_source() {
+        let root = tempfile::tempdir().unwrap();
+        let source = root.path().join("source");
+        fs::create_dir(&source).unwrap();
+        for (file, link) in [("source/real", "inside"), ("other", "outside")] {
+            fs::write(root.path().join(file), "FROM a").unwrap();
+            let target = file.strip_prefix("source/").unwrap_or("../other");
+            std::os::unix::fs::symlink(target, source.join(link)).unwrap();
+        }
+
+        assert_eq!(read(&source, "inside").unwrap(), "FROM a");
+        assert!(read(&source, "outside").is_err());
+    }
+
+    #[test]
+    fn dockerfile_is_read_in_the_encodings_of_windows() {
+        let source = tempfile::tempdir().unwrap();
+
+        for bytes in [
+            &b"\xef\xbb\xbf#\xc3\xa9"[..],
+            b"#\xe9",
+            b"\xff\xfe#\0\xe9\0",
+        ] {
+            fs::write(source.path().join("Dockerfile"), bytes).unwrap();
+
+            assert_eq!(read(source.path(), "Dockerfile").unwrap(), "#é");
+        }
+    }
+}

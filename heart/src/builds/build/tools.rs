@@ -88,6 +88,23 @@ impl Shared {
     }
 }
 
+impl OriginScript<'_> {
+    /// Lists the versions or installs one, with the output in the log of a build.
+    pub(super) async fn run_for(
+        &self,
+        assigned: &AssignedBuild,
+        version: Option<&str>,
+        cancelled: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let commands = self.commands(version);
+        let scripts = self.scripts(&commands, version).await?;
+        let shown = self
+            .heart
+            .show(assigned, self.directory, &scripts, cancelled);
+        shown.await.map(drop)
+    }
+}
+
 impl ToolChoice<'_> {
     /// The best toolchain; none to use the node's own program. `started` is when the build got its assignment.
     async fn make(&self, started: Instant) -> Result<Option<Toolchain>, Failure> {
@@ -227,15 +244,9 @@ impl ToolChoice<'_> {
 
     /// Lists the versions, or installs one.
     async fn run(&self, version: Option<&str>) -> Result<(), Failure> {
-        let commands = self.script.commands(version);
-        let scripts = self.script.scripts(&commands, version).await?;
-        let shown = self.script.heart.show(
-            self.assigned,
-            self.script.directory,
-            &scripts,
-            self.cancelled,
-        );
-        shown.await.map(drop)
+        self.script
+            .run_for(self.assigned, version, self.cancelled)
+            .await
     }
 
     /// Adds lines to the log of the build.

@@ -3,11 +3,12 @@
 use anyhow::Result;
 use integration::{PmOutput, eventually};
 
-use super::{cluster, deploy, page, pm, run_inside};
+use super::{cluster, cluster_with_buildah, deploy, page, pm, run_inside};
 use crate::needs::assert_has;
 
 /// The last lines of a Dockerfile whose image serves its own files.
-const SERVE_ROOT: &str = "EXPOSE 8000\nCMD trap exit TERM; httpd -f -p 8000 -h / & wait\n";
+pub(super) const SERVE_ROOT: &str =
+    "EXPOSE 8000\nCMD trap exit TERM; httpd -f -p 8000 -h / & wait\n";
 
 const DOCKERFILE: &str = r#"FROM busybox:1
 ARG WHO=world
@@ -32,7 +33,7 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
 
 #[tokio::test]
 async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<()> {
-    let (dev, _registry) = cluster().await?;
+    let (dev, _registry) = cluster_with_buildah().await?;
     let files = [
         ("Dockerfile", DOCKERFILE),
         (".dockerignore", "*\n!linked\n"),
@@ -62,7 +63,7 @@ async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<(
 /// D4
 #[tokio::test]
 async fn step_with_a_bind_mount_sees_changed_files() -> Result<()> {
-    let (dev, _registry) = cluster().await?;
+    let (dev, _registry) = cluster_with_buildah().await?;
 
     for mount in ["type=bind,from=files,source=/made,target=/in", "target=/in"] {
         let dockerfile = format!(
@@ -83,7 +84,7 @@ async fn step_with_a_bind_mount_sees_changed_files() -> Result<()> {
 /// D5
 #[tokio::test]
 async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()> {
-    let (dev, _registry) = cluster().await?;
+    let (dev, _registry) = cluster_with_buildah().await?;
     let set = ["env", "set", "private", "TOKEN"];
     PmOutput::with_input(&dev.config_home(), &set, "twelve-bytes")
         .await?
@@ -98,6 +99,32 @@ async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()>
         .success()?;
 
     assert_eq!(page(&dev, "private").await?, "12\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D6, D8, X7
+#[tokio::test]
+async fn buildah_is_announced_and_keeps_locked_cache_mounts() -> Result<()> {
+    let (dev, _registry) = cluster_with_buildah().await?;
+    pm(&dev, "env set cached NO_PROXY=inside").await?;
+    let mounts =
+        "--mount=type=cache,target=/a,sharing=locked --mount=type=cache,target=/b,sharing=locked";
+    let dockerfile = format!(
+        "FROM busybox:1\nRUN {mounts} echo $NO_PROXY >/a/file\nCOPY version /\n\
+         RUN {mounts} cat /a/file /version >/index.html\n{SERVE_ROOT}"
+    );
+
+    for version in ["1", "2"] {
+        let files = [("Dockerfile", dockerfile.as_str()), ("version", version)];
+        let output = deploy(&dev, "cached", &files).await?.success()?;
+
+        assert_has(
+            &output.stderr,
+            &["building with this node's", "`toolchains` is off"],
+        );
+        assert_eq!(page(&dev, "cached").await?, format!("inside\n{version}"));
+    }
     dev.mark_passed();
     Ok(())
 }

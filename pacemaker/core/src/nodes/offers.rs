@@ -206,7 +206,7 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
         }
         Capability::Isolation => "isolate applications",
         Capability::Toolchains | Capability::OwnTools => "fetch toolchains",
-        Capability::Buildah => "build a Dockerfile",
+        Capability::Dockerfiles => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };
     let reason = format!("no node can {action}: a node needs {}", ability.needs());

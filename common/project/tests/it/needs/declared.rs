@@ -67,7 +67,7 @@ fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere()
         nodes: 1,
     }];
 
-    check_new(&files, &["`web` is built with buildah", "!not built"]);
+    check_new(&files, &["`web` is built as an image", "!not built"]);
     assert_has(
         &new_plan(&files, &without_buildah, &Existing::default()),
         &[
@@ -75,7 +75,10 @@ fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere()
             "is not built as an image, because that takes a node with",
         ],
     );
-    check(&files, &["`web` runs `node main.js`", "!buildah"]);
+    check(
+        &files,
+        &["`web` runs `node main.js`", "!is built as an image"],
+    );
     assert_has(
         &new_plan(&files, &[], &first_plan()),
         &["`web` runs `node main.js`"],
@@ -93,7 +96,7 @@ fn paths_that_a_translation_would_keep_become_volumes() {
     check_new(
         &with("new sqlite.Database('notes.db')"),
         &[
-            "buildah",
+            "as an image",
             "stores data in `/srv/notes/notes.db` (a guess)",
             "!volumes:",
         ],
@@ -108,7 +111,7 @@ fn image_gets_the_database_and_the_variables_of_app_json() {
     check_new(
         &[DOCKERFILE, ("app.json", declared)],
         &[
-            "buildah",
+            "as an image",
             "`db` is a MongoDB",
             "MOUNT: \"/api\"",
             "MASTER is a generated secret",
@@ -277,11 +280,11 @@ fn path_outside_of_the_declared_volumes_gets_a_warning() {
 
     check_new(
         &with("new sqlite.Database('notes.db')"),
-        &["buildah", "`notes.db`, which no volume keeps"],
+        &["as an image", "`notes.db`, which no volume keeps"],
     );
     check_new(
         &with("new sqlite.Database('data/notes.db')"),
-        &["buildah", "!no volume keeps"],
+        &["as an image", "!no volume keeps"],
     );
 }
 
@@ -398,6 +401,6 @@ fn dockerfile_is_built_instead_of_the_published_image_of_the_project() {
             ("Dockerfile", "FROM debian AS build\nFROM debian\nCMD serve"),
             compose,
         ],
-        &["buildah", r#"volumes: ["/storage"]"#],
+        &["as an image", r#"volumes: ["/storage"]"#],
     );
 }

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use super::rewrite::Rewritten;
 use super::*;
 
 fn inputs() -> BuildInputs {
@@ -190,21 +191,6 @@ fn stage_that_a_variable_chooses_is_named() {
 }
 
 #[test]
-fn a_linked_dockerfile_is_read_only_inside_the_source() {
-    let root = tempfile::tempdir().unwrap();
-    let source = root.path().join("source");
-    fs::create_dir(&source).unwrap();
-    for (file, link) in [("source/real", "inside"), ("other", "outside")] {
-        fs::write(root.path().join(file), "FROM a").unwrap();
-        let target = file.strip_prefix("source/").unwrap_or("../other");
-        std::os::unix::fs::symlink(target, source.join(link)).unwrap();
-    }
-
-    assert_eq!(read(&source, "inside").unwrap(), "FROM a");
-    assert!(read(&source, "outside").is_err());
-}
-
-#[test]
 fn mounts_get_absolute_targets_and_flags_that_buildah_knows() {
     let text = rewritten(
         "ARG D=b\nWORKDIR /a\nWORKDIR $D\nRUN --mount=target=. --mount=type=cache,dst=c,sharing=private x\n\
@@ -213,7 +199,7 @@ fn mounts_get_absolute_targets_and_flags_that_buildah_knows() {
     .text;
 
     let expected =
-        "RUN --mount=target=/a/b --mount=type=cache,dst=/a/b/c,sharing=locked x\nRUN y\nCOPY a /b";
+        "RUN --mount=target=/a/b --mount=type=cache,dst=/a/b/c,sharing=shared x\nRUN y\nCOPY a /b";
     assert!(text.trim_end().ends_with(expected), "{text}");
 }
 
@@ -232,7 +218,7 @@ fn a_relative_mount_is_in_the_directory_of_the_base_image() {
 #[test]
 fn instructions_that_would_fail_later_or_change_silently_are_refused() {
     for (instruction, reason) in [
-        ("COPY --chmod=+x a /b", "support `--chmod=+x`"),
+        ("COPY --chmod=+x a /b", "lacks `--chmod=+x`"),
         ("ADD --unpack a /b", "support `--unpack`"),
         ("ARG M=${V%%.*}", "support a pattern"),
         ("COPY <<A /b\n${V:?needed}\nA", "requires a variable"),
@@ -243,5 +229,30 @@ fn instructions_that_would_fail_later_or_change_silently_are_refused() {
             refusal.starts_with("2: ") && refusal.contains(reason),
             "{refusal}"
         );
+    }
+}
+
+/// D7, X8
+#[test]
+fn result_that_would_differ_from_docker_is_refused_until_its_advice_is_followed() {
+    for (wrong, corrected) in [
+        (
+            "\nVOLUME [\"/data\"]\nRUN chown 1 /data/a",
+            "RUN chown 1 /data/a\nVOLUME /data\nRUN ls /database",
+        ),
+        (
+            "ARG A=1\nFROM base\nRUN echo ${A}",
+            "ARG A=1\nFROM base\nARG A=1\nRUN echo ${A}",
+        ),
+        (
+            "\n\nRUN --mount=target=/a,rw make",
+            "RUN --mount=type=cache,target=/a,rw make",
+        ),
+    ] {
+        let [wrong, corrected] =
+            [wrong, corrected].map(|lines| format!("FROM scratch AS base\n{lines}\n"));
+
+        assert!(refusal(&wrong).starts_with("4: buildah"), "{wrong}");
+        assert_eq!(rewrite(&corrected, &inputs()).unwrap().text, corrected);
     }
 }

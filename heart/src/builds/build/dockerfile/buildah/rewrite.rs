@@ -11,11 +11,10 @@ use common::application::image::dockerfile::{
 use common::application::image::interpolation::interpolate;
 use common::digest::Digest;
 
+use crate::builds::build::dockerfile::{Refusal, SCRIPT, Variables};
+
 /// The name of the build context with the here-documents, as in `buildah.sh`.
 const CONTEXT: &str = "pm-here-documents";
-
-/// The file name of a here-document that `RUN` executes. No delimiter gives this name.
-pub(super) const SCRIPT: &str = "=script";
 
 /// Flags that only tune Docker's cache or its health checks, or that name the network which builds have anyway.
 const DROPPED_FLAGS: [&str; 4] = [
@@ -26,8 +25,7 @@ const DROPPED_FLAGS: [&str; 4] = [
 ];
 
 /// The advice for an instruction that this node cannot build.
-const ALTERNATIVES: &str =
-    "do without it, upgrade buildah, or build the image elsewhere and deploy it from a registry";
+const ALTERNATIVES: &str = "do without it, let the node fetch BuildKit, or build the image elsewhere and deploy it from a registry";
 
 /// Flags that cannot be rewritten, and the minor version of buildah that first supports each.
 const NEWER_FLAGS: [(&str, u32); 4] = [
@@ -40,6 +38,9 @@ const NEWER_FLAGS: [(&str, u32); 4] = [
 /// The same for `RUN --mount=type=secret,env=NAME`.
 const SECRET_VARIABLES_VERSION: u32 = 44;
 
+/// The same for changes that `RUN` makes to a volume.
+const VOLUME_CHANGES_VERSION: u32 = 37;
+
 /// The version of buildah in Debian 12. It lacks more, which came in versions that are not known here.
 const OLDEST_VERSION: u32 = 28;
 
@@ -51,8 +52,6 @@ const EXPANDED_MAX_BYTES: usize = 16 << 20;
 
 /// The memory that a variable takes besides its text.
 const VARIABLE_BYTES: usize = 64;
-
-pub(super) type Variables = BTreeMap<String, String>;
 
 /// The inputs of a rewrite, other than the Dockerfile.
 #[derive(Debug, Default)]
@@ -78,14 +77,6 @@ pub(super) struct Rewritten {
     pub(super) needed_images: BTreeSet<String>,
 }
 
-/// An instruction that cannot be built on this node.
-#[derive(Debug, thiserror::Error)]
-#[error("{line}: {reason}")]
-pub(super) struct Refusal {
-    line: usize,
-    reason: String,
-}
-
 #[derive(Debug, Default)]
 struct Stage {
     variables: Variables,
@@ -100,6 +91,11 @@ struct Stage {
     /// The stages that it starts from, copies from, or mounts.
     uses: Vec<usize>,
     refusal: Option<Refusal>,
+    /// The names of its own `ARG`s.
+    arguments: BTreeSet<String>,
+    /// The `ARG`s of its parent stages, which buildah leaves empty.
+    lost_arguments: BTreeSet<String>,
+    volumes: Vec<String>,
 }
 
 struct Rewriter<'a> {
@@ -166,6 +162,7 @@ impl Rewriter<'_> {
             let reason = format!("the here-document has no closing line `{}`", open.delimiter);
             return Err(refusal(reason));
         }
+        self.refuse_wrong_results(instruction);
         let mut resolved = None;
         match name {
             _ if !instruction.prefix.is_empty() => {}
@@ -215,6 +212,58 @@ impl Rewriter<'_> {
         Ok(())
     }
 
+    /// Refuses what buildah would build without an error, but not as Docker does.
+    fn refuse_wrong_results(&mut self, instruction: &Instruction) {
+        let (stage, name) = (&mut self.stage, instruction.name.as_str());
+        let documents = instruction
+            .documents
+            .iter()
+            .filter_map(|document| document.text.as_deref());
+        let text = documents.fold(instruction.arguments.clone(), |text, document| {
+            text + "\n" + document
+        });
+        let mut paths = text
+            .split(|sign: char| sign.is_whitespace() || "[]\"',;>".contains(sign))
+            .filter(|word| word.starts_with('/'));
+        let mut variables = text.split('$').skip(1).filter_map(|rest| {
+            rest.trim_start_matches('{')
+                .split(|sign: char| !sign.is_alphanumeric() && sign != '_')
+                .next()
+        });
+        let is_writable = |flag: &String| {
+            !flag.contains("type=cache")
+                && flag
+                    .split([',', '='])
+                    .any(|word| ["rw", "readwrite"].contains(&word))
+        };
+        let fault = match name {
+            "VOLUME" => return stage.volumes.extend(paths.map(str::to_owned)),
+            "FROM" | "CMD" | "ENTRYPOINT" | "HEALTHCHECK" => return,
+            "RUN"
+                if self.inputs.version < VOLUME_CHANGES_VERSION
+                    && paths.any(|path| {
+                        stage
+                            .volumes
+                            .iter()
+                            .any(|volume| Path::new(path).starts_with(volume))
+                    }) =>
+            {
+                "drops changes to a directory after its VOLUME: move VOLUME to the end"
+            }
+            "RUN" if instruction.flags.iter().any(is_writable) => {
+                "lets a writable mount change its source: use COPY"
+            }
+            _ if variables.any(|name| {
+                stage.lost_arguments.contains(name) && stage.variables.contains_key(name)
+            }) =>
+            {
+                "forgets the ARG of a parent stage: repeat it in this stage"
+            }
+            _ => return,
+        };
+        self.refuse(instruction.line, format!("buildah on this node {fault}"));
+    }
+
     fn refuse(&mut self, line: usize, reason: String) {
         self.stage.refusal.get_or_insert(Refusal { line, reason });
     }
@@ -242,12 +291,13 @@ impl Rewriter<'_> {
         Some(path.components().collect::<PathBuf>().display().to_string())
     }
 
-    /// The options of a `--mount`. Buildah wants an absolute target, and has no private caches.
+    /// The options of a `--mount`. Buildah wants an absolute target, and hangs on locks, which its single step at a time
+    /// does not need.
     fn mount(&mut self, options: &str) -> String {
         let options = options
             .split(',')
             .map(|option| match option.split_once('=') {
-                Some(("sharing", "private")) => "sharing=locked".to_owned(),
+                Some(("sharing", _)) => "sharing=shared".to_owned(),
                 Some((key @ ("target" | "dst" | "destination"), path))
                     if !path.starts_with(['/', '$', '"', '\'']) =>
                 {
@@ -277,6 +327,8 @@ impl Rewriter<'_> {
                 has_missed: parent.has_missed,
                 has_pattern: parent.has_pattern,
                 uses: vec![index],
+                lost_arguments: &parent.arguments | &parent.lost_arguments,
+                volumes: parent.volumes.clone(),
                 ..Stage::default()
             };
         } else if let Some(variables) = self.inputs.images.get(&base) {
@@ -323,6 +375,11 @@ impl Rewriter<'_> {
         // All values see the variables as they were before the instruction.
         let mut values = Vec::new();
         for (name, written) in pairs {
+            self.stage.lost_arguments.remove(name);
+            self.stage.arguments.remove(name);
+            self.stage
+                .arguments
+                .extend((instruction == "ARG").then(|| name.to_owned()));
             let given = self
                 .inputs
                 .arguments
@@ -374,10 +431,14 @@ impl Rewriter<'_> {
             } else {
                 kept.extend([" ", flag]);
             }
-            if ["--keep-git-dir", "--unpack"].contains(&name)
-                || name == "--chmod" && value.contains(['+', '-', '=']) && !value.contains('$')
-            {
+            if ["--keep-git-dir", "--unpack"].contains(&name) {
                 self.refuse_on_oldest(instruction.line, &format!("`{flag}`"));
+            }
+            if name == "--chmod" && value.contains(['+', '-', '=']) && !value.contains('$') {
+                self.refuse(
+                    instruction.line,
+                    format!("buildah lacks `{flag}`: use a number such as 755"),
+                );
             }
             let option = |key| value.split(',').find_map(|option| option.strip_prefix(key));
             if let Some(stage) = (name == "--from")

@@ -1,0 +1,130 @@
+//! Fetches BuildKit, the toolchain that builds Dockerfiles.
+//!
+//! No release depends on it, because images run without it. So each node that builds keeps its own copy, and renews it
+//! without being asked.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use common::assignment::AssignedBuild;
+use common::instance::{Failure, FailureCode};
+use common::toolchain::range;
+use common::toolchain::tools::BUILDKIT;
+use host::remove_if_present;
+use tokio_util::sync::CancellationToken;
+
+use super::{Shared, aborted, blocking};
+use crate::config::ToolchainChannel;
+use crate::failure::failure;
+use crate::machine::directories::WorkDirectory;
+use crate::machine::tools::find_tool;
+use crate::toolchains::OriginScript;
+
+/// The age at which it is fetched again. Debian's fixes do not change its version.
+const RENEWAL_AGE: Duration = Duration::from_hours(30 * 24);
+/// The pause after a failed attempt, if the node can build anyway. A firewall may make each attempt take minutes.
+const RETRY_DELAY: Duration = Duration::from_hours(1);
+/// How long the replaced copy stays for the builds that use it.
+const REPLACED_AGE: Duration = Duration::from_hours(24);
+/// The file with the version of the copy in use. Its time is that of the download.
+const VERSION_FILE: &str = "current/version";
+
+/// The copy of BuildKit on this node.
+pub(super) struct FetchedBuilder {
+    pub(super) directory: PathBuf,
+    /// The major version of Docker's engine.
+    pub(super) major: u32,
+}
+
+impl FetchedBuilder {
+    fn find(store: &Path) -> Option<Self> {
+        let version = fs::read_to_string(store.join(VERSION_FILE)).ok()?;
+        Some(Self {
+            directory: store.join("current"),
+            major: *range::numbers(version.trim()).first()?,
+        })
+    }
+}
+
+fn is_younger(path: &Path, age: Duration) -> bool {
+    let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
+    modified.is_ok_and(|time| time.elapsed().unwrap_or_default() < age)
+}
+
+impl Shared {
+    /// Returns this node's BuildKit, after fetching it if it is missing or old.
+    pub(super) async fn image_builder(
+        &self,
+        assigned: &AssignedBuild,
+        directory: &WorkDirectory,
+        cancelled: &CancellationToken,
+    ) -> Result<FetchedBuilder, Failure> {
+        let store = self.directories.builder();
+        let is_due = || !is_younger(&store.join(VERSION_FILE), RENEWAL_AGE);
+        let has_another = FetchedBuilder::find(&store).is_some() || find_tool("buildah").is_some();
+        let mut cause = failure(
+            FailureCode::FetchFailed,
+            "the last attempt failed less than an hour ago",
+        );
+        if self.toolchain_channel == ToolchainChannel::Off {
+            "`toolchains` is off".clone_into(&mut cause.message);
+        } else if is_due() && !(has_another && is_younger(&store.join("failed"), RETRY_DELAY)) {
+            let lock = cancelled.run_until_cancelled(self.fetched_toolchains.lock());
+            let _fetching = lock.await.ok_or_else(aborted)?;
+            let script = OriginScript {
+                heart: self,
+                tool: &BUILDKIT,
+                subject: Some(&assigned.subject),
+                runtime: None,
+                directory,
+            };
+            // Another build may have fetched it in the meantime.
+            if is_due()
+                && let Err(failure) = fetch(&script, assigned, cancelled).await
+            {
+                cause = failure;
+                if !cancelled.is_cancelled() {
+                    tracing::warn!(reason = cause.message, "could not fetch BuildKit");
+                    let store = store.clone();
+                    blocking(move || {
+                        fs::create_dir_all(&store)
+                            .and_then(|()| fs::write(store.join("failed"), "\n"))
+                    })
+                    .await?;
+                }
+            }
+        }
+        if !is_younger(&store.join(VERSION_FILE), REPLACED_AGE) {
+            let replaced = store.join("replaced");
+            blocking(move || remove_if_present(&replaced)).await?;
+        }
+        cause.message = format!("could not fetch BuildKit ({})", cause.message);
+        FetchedBuilder::find(&store).ok_or(cause)
+    }
+}
+
+async fn fetch(
+    script: &OriginScript<'_>,
+    assigned: &AssignedBuild,
+    cancelled: &CancellationToken,
+) -> Result<(), Failure> {
+    script.run_for(assigned, None, cancelled).await?;
+    let version = script.listed_versions()?.pop().unwrap_or_default();
+    script
+        .run_for(assigned, Some(&range::dotted(&version)), cancelled)
+        .await?;
+    let (fetched, store) = (script.prefix(), script.heart.directories.builder());
+    blocking(move || replace(&fetched, &store)).await
+}
+
+fn replace(fetched: &Path, store: &Path) -> io::Result<()> {
+    let (current, replaced) = (store.join("current"), store.join("replaced"));
+    rustix::fs::syncfs(fs::File::open(fetched)?)?;
+    fs::create_dir_all(store)?;
+    if current.exists() {
+        remove_if_present(&replaced)?;
+        fs::rename(&current, replaced)?;
+    }
+    fs::rename(fetched, current)
+}

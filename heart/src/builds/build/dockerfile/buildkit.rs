@@ -1,0 +1,335 @@
+//! Prepares a Dockerfile for the BuildKit in Docker's engine: chooses its frontend, and refuses what that lacks.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use common::application::image::dockerfile::{Instruction, QUOTES, parse};
+use common::application::image::{DOCKER_HUB, RegistryAccess, repository};
+use common::instance::Failure;
+use node::registry::RemoteImage;
+use serde_json::json;
+
+use super::environment::proxy_key;
+use super::{DockerfileBuild, Recipe, Refusal, Variables};
+use crate::builds::build::builder::FetchedBuilder;
+use crate::machine::tools::{find_tool, run_tool};
+use crate::sandbox::Mount;
+
+/// The first engine that can keep its layers in containerd, and applies our mirrors.
+const OLDEST_ENGINE: u32 = 25;
+/// The standard frontend, which turns a Dockerfile into steps. Each engine has a copy from its own time.
+const FRONTEND: &str = "docker/dockerfile";
+/// How long a build waits to learn whether the standard frontend can be fetched.
+const FRONTEND_TIMEOUT: Duration = Duration::from_secs(20);
+/// The directory of the fetched programs in the sandbox.
+const FETCHED_PATH: &str = "/run/paasmaker/builder";
+/// The directories in which packages install `docker-buildx`.
+const PLUGIN_PATH: &str =
+    "/usr/libexec/docker/cli-plugins:/usr/lib/docker/cli-plugins:/usr/local/lib/docker/cli-plugins";
+
+/// The programs of Docker's engine. A daemon that the node runs is never contacted.
+#[derive(Debug)]
+pub(super) struct Engine {
+    major: u32,
+    /// None for the node's own programs.
+    directory: Option<PathBuf>,
+}
+
+/// A flag that older engines lack.
+struct NewerFlag {
+    /// The first engine that has it.
+    since: u32,
+    /// True if the standard frontend adds it to older engines.
+    is_in_frontend: bool,
+    alternative: &'static str,
+}
+
+impl NewerFlag {
+    fn find(flag: &str) -> Option<Self> {
+        let flag = flag.replace(QUOTES, "").to_ascii_lowercase();
+        let (name, value) = flag.split_once('=').unwrap_or((&flag, ""));
+        let has_variable = value.split(',').any(|option| option.starts_with("env="));
+        let (since, is_in_frontend, alternative) = match name {
+            "--exclude" => (29, true, "list the files in .dockerignore"),
+            "--parents" => (29, true, "copy each directory by itself"),
+            "--unpack" => (29, true, "unpack the archive with RUN"),
+            "--mount" if has_variable => {
+                (28, true, "read the secret from its file in /run/secrets")
+            }
+            // Older engines silently ignore such a mode.
+            "--chmod" if u32::from_str_radix(value, 8).is_err() => {
+                (28, value.contains('$'), "use a number such as 755")
+            }
+            _ => return None,
+        };
+        Some(Self {
+            since,
+            is_in_frontend,
+            alternative,
+        })
+    }
+}
+
+impl Engine {
+    pub(super) fn fetched(builder: &FetchedBuilder) -> Self {
+        Self {
+            major: builder.major,
+            directory: Some(builder.directory.clone()),
+        }
+    }
+
+    /// The node's own programs, if they are complete and new enough.
+    pub(super) async fn installed() -> Option<Self> {
+        find_tool("containerd")?;
+        PLUGIN_PATH
+            .split(':')
+            .find(|path| Path::new(path).join("docker-buildx").exists())?;
+        let output = host::blocking(|| run_tool("dockerd", &["--version"], ""))
+            .await
+            .ok()?;
+        let major = output
+            .strip_prefix("Docker version ")?
+            .split('.')
+            .next()?
+            .parse()
+            .ok()?;
+        (major >= OLDEST_ENGINE).then_some(Self {
+            major,
+            directory: None,
+        })
+    }
+
+    pub(super) async fn recipe(
+        &self,
+        build: &DockerfileBuild<'_>,
+        text: &str,
+    ) -> Result<Recipe, Failure> {
+        let instructions = parse(text);
+        let (text, named) = normalize(text, &instructions);
+        let mut notices = Vec::new();
+        let is_built_in = self.check(&instructions, None).is_ok();
+        let mut frontend = named.or_else(|| (!is_built_in).then(|| format!("{FRONTEND}:1")));
+        if let Some(name) = &frontend
+            && is_standard(name)
+            && !can_fetch(name, build.registries).await
+        {
+            notices.push(format!(
+                "could not fetch {name}, so the frontend of Docker {} reads {}",
+                self.major, build.file
+            ));
+            frontend = None;
+        }
+        self.check(&instructions, frontend.as_deref())
+            .map_err(|refusal| build.refused(&refusal))?;
+
+        // Like Docker's daemon, the engine pulls through the machine's proxy. Steps get that of the application.
+        let own = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let mut variables: Variables = own.filter(|(name, _)| proxy_key(name).is_some()).collect();
+        variables.extend([
+            (
+                "PM_PROGRAMS".to_owned(),
+                format!("{FETCHED_PATH}/bin:{PLUGIN_PATH}"),
+            ),
+            ("PM_ENGINE".to_owned(), self.major.to_string()),
+            ("PM_MIRRORS".to_owned(), mirrors(build.registries)),
+        ]);
+        variables.extend(frontend.map(|name| ("PM_VALUE_BUILDKIT_SYNTAX".to_owned(), name)));
+        Ok(Recipe {
+            script: include_str!("buildkit.sh"),
+            files: [("Dockerfile".to_owned(), text)].into(),
+            programs: self
+                .directory
+                .as_ref()
+                .map(|outside| Mount::read(outside, FETCHED_PATH)),
+            variables,
+            notices,
+        })
+    }
+
+    /// Refuses the first flag that neither this engine nor the frontend has.
+    fn check(&self, instructions: &[Instruction], frontend: Option<&str>) -> Result<(), Refusal> {
+        let mut flags = instructions.iter().flat_map(|instruction| {
+            instruction
+                .flags
+                .iter()
+                .map(|flag| (instruction.line, flag))
+        });
+        flags.try_for_each(|(line, flag)| {
+            let Some(newer) = NewerFlag::find(flag).filter(|newer| self.major < newer.since) else {
+                return Ok(());
+            };
+            let cause = match (newer.is_in_frontend, frontend) {
+                (true, Some(_)) => return Ok(()),
+                (true, None) => format!(", and the newer frontend {FRONTEND} could not be fetched"),
+                (false, _) => String::new(),
+            };
+            let reason = format!(
+                "the builder of Docker {} lacks `{flag}`{cause}: {}",
+                self.major, newer.alternative
+            );
+            Err(Refusal { line, reason })
+        })
+    }
+}
+
+/// The text that the built-in frontend can read, with the same line numbers, and the frontend that it named.
+fn normalize(text: &str, instructions: &[Instruction]) -> (String, Option<String>) {
+    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+    for instruction in instructions
+        .iter()
+        .filter(|instruction| !instruction.documents.is_empty())
+    {
+        let own = lines.iter_mut().skip(instruction.line - 1);
+        for line in own.take(instruction.original.lines().count()) {
+            // Only newer frontends accept the space in `<< EOF`.
+            for word in instruction.documents.iter().map(|document| &document.word) {
+                let (operator, name) = word.split_once(' ').unwrap_or_default();
+                if operator.ends_with(['<', '-']) {
+                    *line = line.replace(word, &[operator, name.trim_start()].concat());
+                }
+            }
+        }
+    }
+    let directives: Vec<_> = text.lines().map_while(directive).collect();
+    let named = directives.iter().find(|(key, _)| key == "syntax");
+    // The built-in frontend stops reading directives at a comment, and at `check`.
+    let kept = ["escape", "check"]
+        .into_iter()
+        .flat_map(|wanted| directives.iter().filter(move |(key, _)| key == wanted));
+    let mut header = kept.map(|(key, value)| format!("# {key}={value}"));
+    lines[..directives.len()].fill_with(|| header.next().unwrap_or_else(|| "#".to_owned()));
+    (
+        lines.join("\n") + "\n",
+        named.map(|(_, value)| (*value).to_owned()),
+    )
+}
+
+/// The key and the value of a line such as `# syntax=docker/dockerfile:1`.
+fn directive(line: &str) -> Option<(String, &str)> {
+    let (key, value) = line.trim_start().strip_prefix('#')?.split_once('=')?;
+    let key = key.trim().to_ascii_lowercase();
+    ["syntax", "escape", "check"]
+        .contains(&key.as_str())
+        .then(|| (key, value.trim()))
+}
+
+fn is_standard(frontend: &str) -> bool {
+    let name = repository(frontend).trim_start_matches(&format!("{DOCKER_HUB}/"));
+    name.trim_end_matches("-upstream") == FRONTEND
+}
+
+async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
+    let asking = async {
+        let image = RemoteImage::new(name, registries)?;
+        image.manifest(&image.digest().await?).await
+    };
+    matches!(
+        tokio::time::timeout(FRONTEND_TIMEOUT, Box::pin(asking)).await,
+        Ok(Ok(_))
+    )
+}
+
+/// The mirrors as a source policy, because the engine's own setting covers only Docker Hub, and no login.
+fn mirrors(registries: &[RegistryAccess]) -> String {
+    let mirrored = registries
+        .iter()
+        .filter(|access| access.host() != access.registry);
+    let rules = mirrored.map(|access| {
+        json!({
+            "action": "CONVERT",
+            "selector": { "identifier": format!("docker-image://{}/*", access.registry) },
+            "updates": { "identifier": format!("docker-image://{}/${{1}}", access.host()) },
+        })
+    });
+    json!({ "rules": rules.collect::<Vec<_>>() }).to_string()
+}
+
+/// Moves BuildKit's error and its line into the message, so that the output ends with the step's own words.
+pub(super) fn explain(mut failure: Failure, file: &str) -> Failure {
+    let output = format!("\n{}", failure.output_tail);
+    let Some((before, error)) = output.rsplit_once("\nERROR: failed to ") else {
+        return failure;
+    };
+    let error = error
+        .trim()
+        .trim_start_matches("build: failed to ")
+        .trim_start_matches("solve: ");
+    let (before, place) = match before.rsplit_once("\nDockerfile:") {
+        Some((before, line)) if line.parse::<usize>().is_ok() => (before, format!("{file}:{line}")),
+        Some(_) | None => (before, file.to_owned()),
+    };
+    failure.message = format!("{place}: {error}");
+    before.trim_start().clone_into(&mut failure.output_tail);
+    failure
+}
+
+#[cfg(test)]
+mod tests {
+    use common::instance::FailureCode;
+
+    use super::*;
+
+    #[test]
+    fn newer_flag_is_refused_with_its_line_unless_the_engine_or_a_frontend_has_it() {
+        let refused_lines = |instruction: &str| {
+            let instructions = parse(&format!("FROM base\n\n{instruction} a b"));
+            [(26, None), (26, Some(FRONTEND)), (29, None)].map(|(major, frontend)| {
+                let engine = Engine {
+                    major,
+                    directory: None,
+                };
+                engine
+                    .check(&instructions, frontend)
+                    .err()
+                    .map(|refusal| refusal.line)
+            })
+        };
+
+        for instruction in [
+            "COPY --exclude=*.md",
+            "copy --parents",
+            "COPY --chmod=$MODE",
+            "RUN --mount=type=secret,env=A",
+        ] {
+            assert_eq!(
+                refused_lines(instruction),
+                [Some(3), None, None],
+                "{instruction}"
+            );
+        }
+        assert_eq!(
+            refused_lines("ONBUILD COPY --chmod=+x"),
+            [Some(3), Some(3), None]
+        );
+        assert_eq!(refused_lines("COPY --chmod=\"0755\" --link"), [None; 3]);
+        assert_eq!(refused_lines("RUN tar --exclude=x"), [None; 3]);
+    }
+
+    #[test]
+    fn named_frontend_leaves_the_text_and_the_lines_keep_their_numbers() {
+        let text = "# SYNTAX = docker/dockerfile:1\r\n#check=skip=all\n#escape=`\nFROM a\nRUN cat << 'E F'\r\n<< 'E F'\nE F";
+
+        let (normal, frontend) = normalize(text, &parse(text));
+
+        assert_eq!(
+            normal,
+            "# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n"
+        );
+        assert!(is_standard(&frontend.unwrap()) && !is_standard("acme/dockerfile:1"));
+        assert_eq!(normalize("# comment\n# syntax=late\n", &[]).1, None);
+    }
+
+    #[test]
+    fn failure_names_the_line_and_ends_with_the_output_of_its_step() {
+        let mut failure = Failure::new(FailureCode::PrepareFailed, "the script exited with code 1");
+        failure.output_tail =
+            "ERROR: no such package\nDockerfile:7\nERROR: failed to solve: exit code: 3\n"
+                .to_owned();
+
+        let failure = explain(failure, "docker/web");
+
+        assert_eq!(failure.message, "docker/web:7: exit code: 3");
+        assert_eq!(failure.output_tail, "ERROR: no such package");
+    }
+}

@@ -1,0 +1,74 @@
+# Starts Docker's engine, builds with its BuildKit, and stops it. It follows setup.sh.
+context=$1 target=$3
+
+# Layers and cache mounts are in one directory, and nothing removes single ones. Another version starts anew.
+cache=/cache/buildkit/$PM_ENGINE
+mkdir -p "$cache/engine/buildkit/executor"
+find /cache/buildkit -mindepth 1 -maxdepth 1 ! -name "$PM_ENGINE" -exec rm -rf {} +
+# The descriptions of running steps and the history of builds may have secrets.
+mount -t tmpfs -o mode=711 tmpfs "$cache/engine/buildkit/executor"
+for name in history history_c8d; do ln -sf "/var/private/$name" "$cache/engine/buildkit/$name.db"; done
+snapshotter=native
+if has_overlays "$cache/probe"; then snapshotter=overlayfs; fi
+
+# The steps stay in the control group of the build, and an isolated cluster refuses keyrings.
+cat > /var/helpers/runc <<'END'
+#!/bin/bash
+for word; do shift; set -- "$@" "$word"; [ "$word" != run ] || set -- "$@" --no-new-keyring; done
+if hash crun 2> /dev/null; then exec crun --cgroup-manager=disabled "$@"; fi
+PATH=${PATH#*:} exec runc --rootless=true "$@"
+END
+chmod +x /var/helpers/runc
+
+cd /var/private
+export HOME=$PWD XDG_RUNTIME_DIR=$PWD DOCKER_CONFIG=$PWD DOCKER_HOST=unix://$PWD/engine.sock
+export EXPERIMENTAL_BUILDKIT_SOURCE_POLICY=$PWD/mirrors.json BUILDX_GIT_INFO=false TMPDIR=/tmp
+export PATH=/var/helpers:$PM_PROGRAMS:$PATH
+printf %s "$PM_MIRRORS" > mirrors.json
+printf 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n' > containerd.toml
+echo '{"features": {"containerd-snapshotter": true}, "builder": {"gc": {"enabled": false}}}' > engine.json
+
+# `start TEXT COMMAND…` runs a server, and waits until its log has the text.
+start() {
+    "${@:2}" >> log 2>&1 &
+    until grep -qs "$1" log; do
+        if ! kill -0 $! 2> /dev/null; then
+            tail -n 3 log
+            # A damaged cache must not stop the next build too.
+            umount "$cache/engine/buildkit/executor"
+            rm -rf "$cache"
+            touch /tmp/not-started
+            exit 1
+        fi
+        sleep 0.05
+    done
+}
+start 'successfully booted' containerd --config containerd.toml --root "$cache/layers" --state "$PWD/layers" --address "$PWD/layers.sock"
+start 'API listen' dockerd --config-file engine.json --host "$DOCKER_HOST" --group 0 --containerd "$PWD/layers.sock" \
+    --storage-driver $snapshotter --data-root "$cache/engine" --exec-root "$PWD/engine" --pidfile "$PWD/engine.pid" \
+    --bridge none --iptables=false --ip6tables=false --ip-forward=false --ip-masq=false --userland-proxy=false
+engine=$!
+cd - > /dev/null
+rm -rf /cache/buildah
+
+# BuildKit gives a step only the arguments that it declares, and the secrets that it mounts.
+options=(${target:+"--target=$target"})
+for variable in "${!PM_VALUE_@}"; do options+=("--build-arg=${variable#PM_VALUE_}=${!variable}"); done
+for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do options+=("--secret=id=${variable#PM_*_},env=$variable"); done
+# Steps know the same hosts as other commands, except for long lists of blocked ones.
+while read -r address names; do
+    for name in $names; do options+=("--add-host=$name:$address"); done
+done < <(sed -nE 's/#.*//; 1,200 { /^[0-9]+(\.[0-9]+){3}\s/ p }' /etc/hosts)
+
+# After a failure, the step's command is printed three more times, which would push its error out of sight.
+status=0
+docker-buildx build --network host --progress plain --provenance=false "${options[@]}" --file /var/dockerfile/Dockerfile \
+    --output type=oci,tar=false,compression=zstd,dest=/tmp/layout "./$context" 2>&1 |
+    sed -uE '/^-{20}$/,/^-{20}$/ d; /^(#0 .*|-{6}|)$/ d; s/^[0-9.]+ //; s/process ".*" did not complete successfully/the command failed/' ||
+    status=$?
+if kill $engine; then wait $engine || echo "Docker's engine did not stop cleanly"; fi
+[ $status = 0 ] || exit $status
+
+mv /tmp/layout/blobs/sha256 /tmp/image
+mv "/tmp/image/$(sed -E 's/.*"digest":"sha256:([0-9a-f]+)".*/\1/' /tmp/layout/index.json)" /tmp/image/manifest.json
+rm -r /tmp/layout

@@ -1,0 +1,110 @@
+//! The variables of a builder's script. Those of the application get a prefix, so that `PATH` and the like do not
+//! concern the builder.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use common::application::image::dockerfile::{parse, words};
+use common::application::image::{DOCKER_HUB, REGISTRY_PREFIX};
+use serde_json::json;
+
+use super::{DockerfileBuild, Recipe, Variables};
+use crate::process::environment::for_own_script;
+use crate::process::shim::Secrets;
+
+/// The name under which clients look for the login of Docker Hub.
+const DOCKER_HUB_LOGIN: &str = "https://index.docker.io/v1/";
+
+impl DockerfileBuild<'_> {
+    /// The build arguments, and the secrets.
+    pub(super) fn values(&self) -> (Variables, Variables) {
+        let all = self.arguments.iter().chain(&self.assigned.env);
+        all.filter(|(name, _)| !name.starts_with(REGISTRY_PREFIX))
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .partition(|(name, _)| !self.assigned.secrets.contains(name))
+    }
+
+    pub(super) fn environment(&self, recipe: &Recipe) -> (Variables, Secrets) {
+        let (arguments, secrets) = self.values();
+        let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
+        let mut variables = for_own_script(&self.assigned.subject, path);
+        let notices = recipe
+            .notices
+            .iter()
+            .cloned()
+            .chain(withheld_secrets(recipe, &secrets));
+        variables.extend([
+            (
+                "PM_NOTICES".to_owned(),
+                notices
+                    .map(|text| ["notice: ", &text, "\n"].concat())
+                    .collect(),
+            ),
+            ("PM_CLIENT".to_owned(), self.client_settings(&secrets)),
+        ]);
+        for (prefix, values) in [("PM_VALUE_", arguments), ("PM_SECRET_", secrets)] {
+            variables.extend(
+                values
+                    .into_iter()
+                    .map(|(name, value)| (format!("{prefix}{name}"), value)),
+            );
+        }
+        variables.extend(recipe.variables.clone());
+        let hidden = variables.iter().filter(|(name, value)| {
+            *name == "PM_CLIENT"
+                || name.starts_with("PM_SECRET_")
+                || proxy_key(name).is_some() && value.contains('@')
+        });
+        let hidden: BTreeSet<String> = hidden.map(|(name, _)| name.clone()).collect();
+        let secrets = Secrets::part(&mut variables, &hidden);
+        (variables, secrets)
+    }
+
+    /// Docker's `config.json`, with the logins, and with the proxies that must not be in a list of arguments.
+    fn client_settings(&self, secrets: &Variables) -> String {
+        let logins = self.registries.iter().filter_map(|access| {
+            let (name, password) = access.login.as_ref()?;
+            let auth = BASE64_STANDARD.encode(format!("{name}:{}", password.reveal()));
+            let host = if access.host() == DOCKER_HUB {
+                DOCKER_HUB_LOGIN
+            } else {
+                access.host()
+            };
+            Some((host, json!({ "auth": auth })))
+        });
+        let proxies = secrets
+            .iter()
+            .filter_map(|(name, value)| Some((proxy_key(name)?, value)));
+        let (logins, proxies): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            (logins.collect(), proxies.collect());
+        json!({ "auths": logins, "proxies": { "default": proxies } }).to_string()
+    }
+}
+
+/// The key in `config.json` for a variable such as `HTTPS_PROXY`; none for other variables.
+pub(super) fn proxy_key(variable: &str) -> Option<String> {
+    let variable = variable.to_ascii_lowercase();
+    let kind = variable.strip_suffix("_proxy")?;
+    ["http", "https", "ftp", "all", "no"]
+        .contains(&kind)
+        .then(|| format!("{kind}Proxy"))
+}
+
+/// Notices about secrets that an `ARG` names. They are never build arguments, which the image would record.
+fn withheld_secrets(recipe: &Recipe, secrets: &Variables) -> BTreeSet<String> {
+    let instructions = recipe
+        .files
+        .get("Dockerfile")
+        .map(|text| parse(text))
+        .unwrap_or_default();
+    let declarations = instructions
+        .iter()
+        .filter(|instruction| instruction.name == "ARG");
+    declarations
+        .flat_map(|instruction| words(&instruction.arguments))
+        .filter_map(|word| word.split('=').next())
+        .filter(|name| secrets.contains_key(*name) && proxy_key(name).is_none())
+        .map(|name| format!("{name} is a secret, so it is not a build argument: use RUN --mount=type=secret,id={name}"))
+        .collect()
+}
