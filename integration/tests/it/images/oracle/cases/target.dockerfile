@@ -1,0 +1,5 @@
+#@ target chosen
+FROM base AS chosen
+COPY version .
+FROM chosen
+RUN false

@@ -1,0 +1,5 @@
+FROM base
+ENV WORD=old EMPTY= SPACED=a\ b QUOTED="say \"hi\""
+ENV WORD=new BEFORE=$WORD PATH=/opt/bin:$PATH
+ENV DEFAULTS=${EMPTY:-a},${EMPTY-b},${UNSET-c} ALTERNATIVES=${WORD:+a},${EMPTY:+b},${EMPTY+c} LITERAL=\$WORD
+COPY version ${UNSET:-${WORD}}
