@@ -239,7 +239,14 @@ fn exceptions(directory: &Path, manifest: &str) -> String {
         .into_iter()
         .filter(is_ignored)
         .map(|parent| format!("!/{0}/\n/{0}/*\n", pattern(parent)));
-    let files = tracked.iter().map(|path| format!("!/{}\n", pattern(path)));
+    let files = tracked.iter().map(|path| {
+        let line = format!("!/{}", pattern(path));
+        if directory.join(path).is_dir() {
+            format!("{line}\n{line}/**\n")
+        } else {
+            line + "\n"
+        }
+    });
     let lines: String = parents.chain(files).collect();
     format!(
         "\n# Access rules, and files that git tracks or a Dockerfile copies.\n!*/**/.htaccess\n{lines}"

@@ -54,7 +54,12 @@ impl BuildContext {
 
     /// The existing paths that match a pattern.
     fn expand(&self, pattern: &str) -> Vec<PathBuf> {
+        let has_wildcard = pattern.contains(['*', '?']);
         let mut pattern = clean(pattern);
+        // `*.json` and `.env*` would bring in the secrets at the top of a project.
+        if has_wildcard && pattern.iter().count() == 1 {
+            return Vec::new();
+        }
         // `src/*` names only `src`, so that it does not bring in `src/.env`.
         while ["*", "**", "*.*", ".*"]
             .iter()
@@ -174,6 +179,7 @@ mod tests {
         for (pattern, expected) in [
             (".", ""),
             ("*", ""),
+            (".env*", ""),
             ("src", ""),
             ("src/*", ""),
             ("<<dist", ""),
@@ -187,6 +193,13 @@ mod tests {
         ] {
             assert_eq!(packed(&list(source.path(), pattern)), expected, "{pattern}");
         }
+    }
+
+    #[test]
+    fn named_directory_is_packed_if_all_its_entries_are_ignored() {
+        let source = source(&[("src/.gitignore", "*")]);
+
+        assert_eq!(packed(&list(source.path(), "src")), "src/.env");
     }
 
     /// D8
@@ -211,7 +224,7 @@ mod tests {
             (".dockerignore", "*\n\n!./target/*.jar\n"),
         ]);
 
-        let contents = list(source.path(), ".env*");
+        let contents = list(source.path(), ".env");
 
         assert!(contents.has(Path::new("web/Dockerfile")));
         assert!(contents.has(Path::new("web/.dockerignore")));

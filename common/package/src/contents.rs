@@ -47,6 +47,8 @@ const LARGEST_LISTED: usize = 5;
 pub struct Contents {
     pub(super) directory: PathBuf,
     pub(super) origin: Origin,
+    /// True to pack a source with its exact modes, which a Dockerfile copies into its image.
+    pub keeps_modes: bool,
     pub(super) entries: Vec<Entry>,
     pub(super) skipped: Vec<SkippedFile>,
     pub(super) largest: Vec<LargeFile>,
@@ -250,6 +252,7 @@ impl Contents {
         Ok(Self {
             directory: directory.to_owned(),
             origin,
+            keeps_modes: false,
             entries,
             skipped: walk.skipped,
             hidden: walk.hidden,
@@ -292,6 +295,13 @@ impl Walk<'_> {
                 self.add_rules(relative, file)?;
             }
         }
+        // `dist/*` ignores a directory just as `dist` does.
+        self.is_in_named |= relative.parent().is_some()
+            && self.exemptions.named.contains(relative)
+            && self
+                .rules
+                .verdict(&self.directory.join(relative).join("any entry"), false)
+                == Verdict::Ignored;
         let mut entries = Vec::new();
         for name in names {
             entries.extend(self.entry(directory, relative.join(&name), name)?);

@@ -378,6 +378,7 @@ impl Packer<'_> {
             _ => mode,
         };
         let (mode, modified) = match self.contents.origin {
+            Origin::Source if self.contents.keeps_modes => (mode & 0o777, NO_TIME),
             Origin::Source => (plain_mode(mode), NO_TIME),
             // A time before 1970 can only be a mistake.
             Origin::Build => (mode & 0o777, u64::try_from(modified).unwrap_or(0)),

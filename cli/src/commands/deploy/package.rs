@@ -57,11 +57,12 @@ impl Package {
         let images = manifest.checked.spec.images();
         let images: Vec<ImageSource> = images.map(|image| image.source.clone()).collect();
         let (contents, git_ignored, hidden) = blocking(action, move || {
-            let (contents, hidden) = if is_recognized {
+            let (mut contents, hidden) = if is_recognized {
                 list_project(&source, needed, &images)?
             } else {
                 (Contents::from_source(&source)?, None)
             };
+            contents.keeps_modes = images.iter().any(ImageSource::is_built);
             let git_ignored = contents.git_ignored();
             Ok((contents, git_ignored, hidden))
         })
