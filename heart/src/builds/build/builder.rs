@@ -62,7 +62,10 @@ impl Shared {
     ) -> Result<FetchedBuilder, Failure> {
         let store = self.directories.builder();
         let is_due = || !is_younger(&store.join(VERSION_FILE), RENEWAL_AGE);
-        let has_another = FetchedBuilder::find(&store).is_some() || find_tool("buildah").is_some();
+        let has_another = FetchedBuilder::find(&store).is_some()
+            || ["dockerd", "buildah"]
+                .into_iter()
+                .any(|name| find_tool(name).is_some());
         let mut cause = failure(
             FailureCode::FetchFailed,
             "the last attempt failed less than an hour ago",

@@ -218,16 +218,26 @@ fn read(source: &Path, file: &str) -> io::Result<String> {
     if limited.limit() == 0 {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
+    if bytes.contains(&0) {
+        return common::text::decode(&bytes).map_err(io::Error::other);
+    }
     // Docker accepts an older code page, which mostly occurs in comments.
-    let decoded = common::text::decode(&bytes);
-    Ok(decoded.unwrap_or_else(|_| bytes.into_iter().map(char::from).collect()))
+    let characters = bytes.utf8_chunks().flat_map(|chunk| {
+        chunk
+            .valid()
+            .chars()
+            .chain(chunk.invalid().iter().copied().map(char::from))
+    });
+    Ok(characters
+        .skip_while(|character| *character == '\u{feff}')
+        .collect())
 }
 
 fn without_builder(unfetched: Option<Failure>) -> Failure {
     let mut failure = unfetched.unwrap_or_else(aborted);
     failure
         .message
-        .push_str(". `pm runtime add buildah` installs another builder");
+        .push_str(". `pm runtime add buildah` installs another builder, and `pm deploy --translate` needs none");
     failure
 }
 

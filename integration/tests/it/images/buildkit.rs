@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::time::SystemTime;
 
 use anyhow::Result;
+use common::id::JobId;
 use integration::{DevOptions, DevProcess, eventually};
 use testing::{need, require};
 use tokio::process::Command;
@@ -107,9 +108,8 @@ async fn failure_names_its_line_and_an_abort_ends_all_processes() -> Result<()> 
     )?;
     pm(&dev, &format!("deploy --detach {}", project.display())).await?;
     eventually("the running step's output is in the log", async || {
-        pm(&dev, "logs job:2")
-            .await
-            .ok()?
+        let log = dev.client().ok()?.job_log(JobId(2), 0, false).await.ok()?;
+        String::from_utf8_lossy(&log.bytes)
             .contains("42th")
             .then_some(())
     })
@@ -213,6 +213,32 @@ async fn ignored_file_is_built_only_if_it_is_named_also_after_pm_init() -> Resul
     pm(&dev, &format!("init {}", project.display())).await?;
     deploy(&dev, "built", &[]).await?.success()?;
     assert_eq!(page(&dev, "built").await?, "bundle\n");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn second_isolated_build_reuses_layers_although_its_hosts_differ() -> Result<()> {
+    let (dev, _registry) = super::cluster().await?;
+    pm(&dev, "cluster isolate").await?;
+    let dockerfile = format!(
+        "FROM busybox:1\nRUN cat /etc/hosts /proc/sys/kernel/random/uuid >/index.html\nCOPY version /\n{SERVE_ROOT}"
+    );
+    deploy(
+        &dev,
+        "built",
+        &[("Dockerfile", &dockerfile), ("version", "1")],
+    )
+    .await?
+    .success()?;
+    let first = page(&dev, "built").await?;
+
+    deploy(&dev, "built", &[("version", "2")])
+        .await?
+        .success()?;
+
+    assert_has(&first, &["web.built.internal"]);
+    assert_eq!(page(&dev, "built").await?, first);
     dev.mark_passed();
     Ok(())
 }

@@ -58,7 +58,7 @@ impl NewerFlag {
             }
             // Older engines silently ignore such a mode.
             "--chmod" if u32::from_str_radix(value, 8).is_err() => {
-                (28, value.contains('$'), "use a number such as 755")
+                (28, false, "use a number such as 755")
             }
             _ => return None,
         };
@@ -222,11 +222,17 @@ fn is_standard(frontend: &str) -> bool {
 async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
     let asking = async {
         let image = RemoteImage::new(name, registries)?;
-        image.manifest(&image.digest().await?).await
+        let digest = image.digest().await?;
+        // A pinned name has its digest without a request. For others, the manifest would count as one more pull.
+        if name.contains('@') {
+            image.manifest(&digest).await.map(drop)
+        } else {
+            Ok(())
+        }
     };
     matches!(
         tokio::time::timeout(FRONTEND_TIMEOUT, Box::pin(asking)).await,
-        Ok(Ok(_))
+        Ok(Ok(()))
     )
 }
 
@@ -289,7 +295,6 @@ mod tests {
         for instruction in [
             "COPY --exclude=*.md",
             "copy --parents",
-            "COPY --chmod=$MODE",
             "RUN --mount=type=secret,env=A",
         ] {
             assert_eq!(

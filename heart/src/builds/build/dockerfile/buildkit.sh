@@ -11,12 +11,26 @@ for name in history history_c8d; do ln -sf "/var/private/$name" "$cache/engine/b
 snapshotter=native
 if has_overlays "$cache/probe"; then snapshotter=overlayfs; fi
 
+# BuildKit would bypass systemd's resolver, which is the only one that an isolated build is sure to reach.
+if [ -f /etc/resolv.conf ]; then
+    install -D -m 644 /etc/resolv.conf /var/resolve/resolv.conf
+    mkdir -p /run/systemd/resolve
+    cp /var/resolve/{,stub-}resolv.conf
+    mount --bind /var/resolve /run/systemd/resolve
+fi
+
 # The steps stay in the control group of the build, and an isolated cluster refuses keyrings.
 cat > /var/helpers/runc <<'END'
 #!/bin/bash
 for word; do shift; set -- "$@" "$word"; [ "$word" != run ] || set -- "$@" --no-new-keyring; done
 if hash crun 2> /dev/null; then exec crun --cgroup-manager=disabled "$@"; fi
-PATH=${PATH#*:} exec runc --rootless=true "$@"
+# runc does without control groups only if it is given none, and sees those of version 2. It cannot mount a sysfs.
+for word; do
+    [ ! -f "$word/config.json" ] || sed -i -E 's/("cgroupsPath":")[^"]*/\1/
+        s|"sysfs","source":"sysfs","options":\[|"bind","source":"/sys","options":["rbind",|' "$word/config.json"
+done
+PATH=${PATH#*:} exec unshare --cgroup --mount sh -ec 'mount -t tmpfs none /sys/fs/cgroup
+    mount -t cgroup2 -o ro none /sys/fs/cgroup; exec runc --rootless=true "$@"' - "$@"
 END
 chmod +x /var/helpers/runc
 
@@ -55,17 +69,19 @@ rm -rf /cache/buildah
 options=(${target:+"--target=$target"})
 for variable in "${!PM_VALUE_@}"; do options+=("--build-arg=${variable#PM_VALUE_}=${!variable}"); done
 for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do options+=("--secret=id=${variable#PM_*_},env=$variable"); done
-# Steps know the same hosts as other commands, except for long lists of blocked ones.
-while read -r address names; do
-    for name in $names; do options+=("--add-host=$name:$address"); done
-done < <(sed -nE 's/#.*//; 1,200 { /^[0-9]+(\.[0-9]+){3}\s/ p }' /etc/hosts)
+# Steps know the same hosts as other commands. With --add-host, each new name would invalidate all layers.
+# BuildKit uses this file only if it is given its own default hostname.
+cat - /etc/hosts <<< '127.0.0.1 localhost buildkitsandbox' > "$cache/engine/buildkit/executor/hosts"
+options+=(--build-arg=BUILDKIT_SANDBOX_HOSTNAME=buildkitsandbox)
 
 # After a failure, the step's command is printed three more times, which would push its error out of sight.
 status=0
 docker-buildx build --network host --progress plain --provenance=false "${options[@]}" --file /var/dockerfile/Dockerfile \
     --output type=oci,tar=false,compression=zstd,dest=/tmp/layout "./$context" 2>&1 |
-    sed -uE '/^-{20}$/,/^-{20}$/ d; /^(#0 .*|-{6}|)$/ d; s/^[0-9.]+ //; s/process ".*" did not complete successfully/the command failed/' ||
+    sed -uE '/^-{20}$/,/^-{20}$/ d; /^(#0 .*|ERROR: .* locked for .*|-{6}|)$/ d; s/^[0-9.]+ //; s/process ".*" did not complete successfully/the command failed/' ||
     status=$?
+# The next build sends its own copy of the source.
+docker-buildx prune --all --force --filter type=source.local > /dev/null || echo 'could not remove the source from the cache'
 if kill $engine; then wait $engine || echo "Docker's engine did not stop cleanly"; fi
 [ $status = 0 ] || exit $status
 

@@ -48,6 +48,7 @@ EQUAL_MIN_PERCENT = 90
 COMMAND_TIMEOUT_SECONDS = 400
 # A larger file is recorded as its digest.
 TEXT_MAX_BYTES = 600
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 
 BUSYBOX = Path("/bin/busybox")
 FIRST_STEP = "COPY busybox /bin/"
@@ -173,6 +174,8 @@ def run(*command: str | Path, stdin: str = "", directory: Path | None = None) ->
 
 def entries(archive: bytes) -> Iterator[tuple[str, tarfile.TarInfo, bytes]]:
     """Yields the absolute path, header and content of each entry of a tar archive."""
+    if archive.startswith(ZSTD_MAGIC):
+        archive = subprocess.run(["zstd", "--decompress"], input=archive, capture_output=True, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         for header in tar:
             file = tar.extractfile(header) if header.isfile() else None
@@ -300,7 +303,7 @@ def newest_image() -> Image:
     """Reads the image that the cluster stored last."""
     packages = Path(os.environ["DATA"], "pacemaker/packages").glob("??/*")
     for package in sorted(packages, key=os.path.getmtime, reverse=True):
-        archive = entries(run("zstd", "--decompress", "--stdout", package))
+        archive = entries(package.read_bytes())
         files = {posixpath.basename(path): content for path, _, content in archive if path.startswith("/.pm-images/")}
         if files:
             manifest = json.loads(files["manifest.json"])
