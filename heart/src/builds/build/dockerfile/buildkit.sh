@@ -74,11 +74,12 @@ for variable in "${!PM_VALUE_@}" "${!PM_SECRET_@}"; do options+=("--secret=id=${
 cat - /etc/hosts <<< '127.0.0.1 localhost buildkitsandbox' > "$cache/engine/buildkit/executor/hosts"
 options+=(--build-arg=BUILDKIT_SANDBOX_HOSTNAME=buildkitsandbox)
 
-# After a failure, the step's command is printed three more times, which would push its error out of sight.
+# The filter drops the progress of downloads, and the repetitions of a failed command, which would hide its error.
 status=0
 docker-buildx build --network host --progress plain --provenance=false "${options[@]}" --file /var/dockerfile/Dockerfile \
     --output type=oci,tar=false,compression=zstd,dest=/tmp/layout "./$context" 2>&1 |
-    sed -uE '/^-{20}$/,/^-{20}$/ d; /^(#0 .*|ERROR: .* locked for .*|-{6}|)$/ d; s/^[0-9.]+ //; s/process ".*" did not complete successfully/the command failed/' ||
+    sed -uE '/^-{20}$/,/^-{20}$/ d; /^(#0 .*|ERROR: .* locked for .*|-{6}|)$/ d; /^#[0-9]+ sha256:.*s$/ d
+        s/^[0-9.]+ //; s/process ".*" did not complete successfully/the command failed/' ||
     status=$?
 # The next build sends its own copy of the source.
 docker-buildx prune --all --force --filter type=source.local > /dev/null || echo 'could not remove the source from the cache'
