@@ -162,6 +162,14 @@ impl DockerfileBuild<'_> {
         })
     }
 
+    /// True if a path in the context is a file.
+    fn has_file(&self, path: &str) -> bool {
+        let opened = open(&self.directory.code(), &format!("{}/{path}", self.context));
+        opened
+            .and_then(|file| file.metadata())
+            .is_ok_and(|metadata| metadata.is_file())
+    }
+
     fn refused(&self, refusal: &Refusal) -> Failure {
         failure(
             FailureCode::PrepareFailed,
@@ -207,12 +215,13 @@ impl DockerfileBuild<'_> {
     }
 }
 
-/// Reads a file of the source, whose links must not lead to the node's files.
+/// Opens a file of the source, whose links must not lead to the node's files.
+fn open(source: &Path, file: &str) -> io::Result<File> {
+    ImageTree::open(source, None, Limits::default())?.resolve(Path::new(file), OFlags::NONBLOCK)
+}
+
 fn read(source: &Path, file: &str) -> io::Result<String> {
-    let tree = ImageTree::open(source, None, Limits::default())?;
-    let mut limited = tree
-        .resolve(Path::new(file), OFlags::NONBLOCK)?
-        .take(FILE_MAX_BYTES);
+    let mut limited = open(source, file)?.take(FILE_MAX_BYTES);
     let mut bytes = Vec::new();
     limited.read_to_end(&mut bytes)?;
     if limited.limit() == 0 {

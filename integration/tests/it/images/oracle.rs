@@ -32,7 +32,7 @@ async fn check(names: &[&str]) -> Result<()> {
 }
 
 #[tokio::test]
-async fn dockerfiles_are_built_as_docker_does_or_refused_with_their_line() -> Result<()> {
+async fn dockerfiles_are_built_as_docker_does_or_the_differing_line_is_named() -> Result<()> {
     check(&[]).await
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use common::application::image::dockerfile::{Instruction, QUOTES, parse};
+use common::application::image::dockerfile::{Instruction, QUOTES, parse, words};
 use common::application::image::{DOCKER_HUB, RegistryAccess, repository};
 use common::instance::Failure;
 use node::registry::RemoteImage;
@@ -17,6 +17,10 @@ use crate::sandbox::Mount;
 
 /// The first engine that can keep its layers in containerd, and applies our mirrors.
 const OLDEST_ENGINE: u32 = 25;
+/// The first engine that applies `--chmod` to the directory that a copy creates, and accepts letters in it.
+const FULL_CHMOD_ENGINE: u32 = 28;
+/// The most notices about differences from Docker in one build.
+const DIFFERENCES_LISTED: usize = 20;
 /// The standard frontend, which turns a Dockerfile into steps. Each engine has a copy from its own time.
 const FRONTEND: &str = "docker/dockerfile";
 /// How long a build waits to learn whether the standard frontend can be fetched.
@@ -58,7 +62,7 @@ impl NewerFlag {
             }
             // Older engines silently ignore such a mode.
             "--chmod" if u32::from_str_radix(value, 8).is_err() => {
-                (28, false, "use a number such as 755")
+                (FULL_CHMOD_ENGINE, false, "use a number such as 755")
             }
             _ => return None,
         };
@@ -106,7 +110,11 @@ impl Engine {
     ) -> Result<Recipe, Failure> {
         let instructions = parse(text);
         let (text, named) = normalize(text, &instructions);
-        let mut notices = Vec::new();
+        let differences = instructions.iter().filter_map(|instruction| {
+            let difference = self.difference(instruction, build)?;
+            Some(format!("{}:{}: {difference}", build.file, instruction.line))
+        });
+        let mut notices: Vec<String> = differences.take(DIFFERENCES_LISTED).collect();
         let is_built_in = self.check(&instructions, None).is_ok();
         let mut frontend = named.or_else(|| (!is_built_in).then(|| format!("{FRONTEND}:1")));
         if let Some(name) = &frontend
@@ -145,6 +153,32 @@ impl Engine {
             variables,
             notices,
         })
+    }
+
+    /// The way in which a copy differs from that of today's Docker. A refusal would stop files that have always built.
+    fn difference(
+        &self,
+        instruction: &Instruction,
+        build: &DockerfileBuild<'_>,
+    ) -> Option<&'static str> {
+        if !instruction.documents.is_empty() {
+            return (instruction.name != "RUN" && instruction.original.ends_with("\r\n"))
+                .then_some(
+                    "the file gets Unix line endings, although Docker would keep those of Windows",
+                );
+        }
+        let flag = |name| {
+            instruction
+                .flags
+                .iter()
+                .find_map(|flag| flag.strip_prefix(name))
+        };
+        if flag("--chmod=")?.trim_start_matches('0') == "755" || self.major >= FULL_CHMOD_ENGINE {
+            return None;
+        }
+        let paths: Vec<&str> = words(&instruction.arguments).collect();
+        let (_destination, sources) = paths.split_last()?;
+        (flag("--from=").is_some() || !sources.iter().all(|source| build.has_file(source))).then_some("if this creates a directory, only its content gets the mode: add `RUN chmod` for the directory")
     }
 
     /// Refuses the first flag that neither this engine nor the frontend has.

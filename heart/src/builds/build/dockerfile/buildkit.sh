@@ -84,6 +84,8 @@ docker-buildx build --network host --progress plain --provenance=false "${option
 # The next build sends its own copy of the source.
 docker-buildx prune --all --force --filter type=source.local > /dev/null || echo 'could not remove the source from the cache'
 if kill $engine; then wait $engine || echo "Docker's engine did not stop cleanly"; fi
+# BuildKit has stored a description of the build, with the passwords of proxies.
+find "$cache"/layers/*.content -type f -size -9M -newer /var/private/engine.json -exec grep -qI '"buildType": *"https' {} \; -delete
 [ $status = 0 ] || exit $status
 
 mv /tmp/layout/blobs/sha256 /tmp/image

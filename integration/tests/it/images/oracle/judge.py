@@ -12,9 +12,10 @@ Comments of the form `#@ KEY VALUE` describe the rest of the project:
   variable NAME=VALUE  a variable of the application, which Docker gets as a build argument
   secret NAME=VALUE    a secret of the application
   target STAGE         the stage to build
+  differs PATH         a path that is known to differ from Docker's, which a notice must announce
 
 `check` needs PM (the program), DATA (the data directory of a `pm dev` that builds nothing else), and that cluster's
-login. It fails unless at least 90% of the cases are equal, and the rest are refused with their line.
+login. It fails unless at least 90% of the cases are equal, and the rest are refused or announced with their line.
 """
 
 import argparse
@@ -42,7 +43,7 @@ from pathlib import Path
 from typing import Any
 
 CASES = Path(__file__).parent / "cases"
-KEYS = {"first", "second", "argument", "variable", "secret", "target"}
+KEYS = {"first", "second", "argument", "variable", "secret", "target", "differs"}
 EQUAL_MIN_PERCENT = 90
 # A build takes seconds, but the first one may have to fetch the builder.
 COMMAND_TIMEOUT_SECONDS = 400
@@ -92,6 +93,7 @@ class Verdict(Enum):
 
     EQUAL = "equal"
     REFUSED = "refused with line"
+    ANNOUNCED = "different, with a notice"
     DIFFERENT = "DIFFERENT"
     FAILED = "failed"
 
@@ -156,8 +158,8 @@ class Inode:
     description: str
 
 
-def run(*command: str | Path, stdin: str = "", directory: Path | None = None) -> bytes:
-    """Runs a command, and returns its standard output."""
+def run(*command: str | Path, stdin: str = "", directory: Path | None = None) -> subprocess.CompletedProcess[bytes]:
+    """Runs a command, and captures its output."""
     try:
         return subprocess.run(
             command,
@@ -166,7 +168,7 @@ def run(*command: str | Path, stdin: str = "", directory: Path | None = None) ->
             capture_output=True,
             check=True,
             timeout=COMMAND_TIMEOUT_SECONDS,
-        ).stdout
+        )
     except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
         output = (error.stdout or b"") + (error.stderr or b"")
         raise CommandError(f"{output.decode(errors='replace')}{error}") from error
@@ -289,14 +291,14 @@ def build_with_docker(case: Case, commands: argparse.Namespace, project: Path, p
             file.write_text(value)
             options.append(f"--secret=id={name},src=/tmp/{file.parent.name}/{name}")
         run(*build, project, f"--tag={tag}", *options)
-    files = {path: content for path, _, content in entries(run(*commands.docker, "save", tag))}
+    files = {path: content for path, _, content in entries(run(*commands.docker, "save", tag).stdout)}
     [manifest] = json.loads(files["/manifest.json"])
     return Image(files[absolute(manifest["Config"])], [files[absolute(layer)] for layer in manifest["Layers"]])
 
 
-def pm(*arguments: str | Path, stdin: str = "") -> None:
-    """Runs a command of `pm` without a confirmation prompt."""
-    run(os.environ["PM"], *arguments, "--yes", stdin=stdin)
+def pm(*arguments: str | Path, stdin: str = "") -> str:
+    """Runs a command of `pm` without a confirmation prompt, and returns its messages."""
+    return run(os.environ["PM"], *arguments, "--yes", stdin=stdin).stderr.decode()
 
 
 def newest_image() -> Image:
@@ -313,15 +315,15 @@ def newest_image() -> Image:
     sys.exit("could not find a package with an image: is DATA the cluster's data directory?")
 
 
-def build_with_pm(case: Case, application: str, project: Path, phase: str) -> Image:
-    """Deploys a project, and reads the image from the release's package."""
+def build_with_pm(case: Case, application: str, notices: set[str], project: Path, phase: str) -> Image:
+    """Deploys a project, collects the notices about its lines, and reads the image from the release's package."""
     if phase == "first":
         (project / "manifest.yml").write_text(case.manifest(application))
         if variables := case.values("variable"):
             pm("env", "set", application, *variables)
         for name, value in case.pairs("secret").items():
             pm("env", "set", application, name, stdin=value)
-    pm("deploy", project)
+    notices.update(re.findall(r"notice: (Dockerfile:\d+.*)", pm("deploy", project)))
     return newest_image()
 
 
@@ -329,8 +331,9 @@ def judge(case: Case) -> tuple[Verdict, str]:
     """Builds a case in a new application. Returns the verdict and its explanation."""
     expected = case.recording.read_text()
     application = f"oracle-{secrets.token_hex(4)}"
+    notices: set[str] = set()
     try:
-        actual = build_twice(case, partial(build_with_pm, case, application))
+        actual = build_twice(case, partial(build_with_pm, case, application, notices))
     except CommandError as error:
         output = str(error)
         # A failed step also names its line, but a refusal comes before the first step.
@@ -345,6 +348,10 @@ def judge(case: Case) -> tuple[Verdict, str]:
             print(f"could not delete {application}: {error}", file=sys.stderr)
     if actual == expected:
         return Verdict.EQUAL, ""
+    known = tuple(f"{path} " for path in case.values("differs"))
+    ours, dockers = ([line for line in text.splitlines() if not line.startswith(known)] for text in (actual, expected))
+    if notices and ours == dockers:
+        return Verdict.ANNOUNCED, "\n".join(sorted(notices))
     difference = difflib.unified_diff(expected.splitlines(), actual.splitlines(), "Docker", "pm", lineterm="")
     return Verdict.DIFFERENT, "\n".join(difference)
 
@@ -360,7 +367,8 @@ def check(cases: list[Case]) -> bool:
         print(heading, *explanation.splitlines(), sep="\n    ", flush=True)
     print(", ".join(f"{counts[verdict]} {verdict.value}" for verdict in Verdict))
     equal = counts[Verdict.EQUAL]
-    return equal + counts[Verdict.REFUSED] == len(cases) and 100 * equal >= EQUAL_MIN_PERCENT * len(cases)
+    explained = counts[Verdict.REFUSED] + counts[Verdict.ANNOUNCED]
+    return equal + explained == len(cases) and 100 * equal >= EQUAL_MIN_PERCENT * len(cases)
 
 
 def record(cases: list[Case], commands: argparse.Namespace) -> bool:

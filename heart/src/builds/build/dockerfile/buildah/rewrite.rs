@@ -215,8 +215,13 @@ impl Rewriter<'_> {
     /// Refuses what buildah would build without an error, but not as Docker does.
     fn refuse_wrong_results(&mut self, instruction: &Instruction) {
         let (stage, name) = (&mut self.stage, instruction.name.as_str());
-        let documents = instruction
-            .documents
+        // We expand the here-documents of COPY ourselves.
+        let scripts = if name == "RUN" {
+            &instruction.documents[..]
+        } else {
+            &[]
+        };
+        let documents = scripts
             .iter()
             .filter_map(|document| document.text.as_deref());
         let text = documents.fold(instruction.arguments.clone(), |text, document| {

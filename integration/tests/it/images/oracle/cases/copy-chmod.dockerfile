@@ -1,3 +1,4 @@
+#@ differs /out/tree
 #@ first mkdir -p src/sub; touch src/sub/file
 FROM base
 COPY --chmod=0400 version private

@@ -1,3 +1,4 @@
+#@ differs /out/document
 #@ first mkdir src; touch src/{kept,ignored}; echo src/ignored >.dockerignore
 #@ first sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' Dockerfile .dockerignore
 FROM base
