@@ -168,7 +168,6 @@ const FOLDERS_WITH_CYCLES: &[&str] = &[
     "common/src/api",
     "common/src/application",
     "common/src/manifest",
-    "heart/src/builds/build",
     "heart/src/instances/execute",
     "heart/src/output/log_drains",
     "heart/src/process/shim",
