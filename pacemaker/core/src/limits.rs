@@ -93,7 +93,7 @@ pub const POINTS_DISK_PERCENT: u64 = 25;
 pub const POINTS_LEAVE_FREE_PERCENT: u64 = 10;
 /// The requests that wait for the backups of one application's points: more than its one-off commands.
 pub const WAITING_REQUESTS_MAX: usize = 32;
-/// How soon such a request must be repeated. After that, the same request is a new one, and needs new backups.
+/// The time limit for repeating such a request. After that, it counts as a new request, and needs new backups.
 pub const WAITING_REQUEST_TTL: Span = Span::seconds(60);
 /// The requests that wait for an approver: more than people would read.
 pub const APPROVAL_REQUESTS_MAX: usize = 100;

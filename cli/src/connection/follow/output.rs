@@ -51,7 +51,7 @@ impl<'a> JobOutput<'a> {
         }
     }
 
-    /// Reads once. Returns true if there is no more.
+    /// Reads once. Returns true at the end.
     async fn step(&self, follow: bool) -> bool {
         let client = &self.connection.client;
         match client.job_log(self.job, self.offset.get(), follow).await {

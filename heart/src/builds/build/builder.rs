@@ -25,7 +25,7 @@ use crate::toolchains::OriginScript;
 const RENEWAL_AGE: Duration = Duration::from_hours(30 * 24);
 /// The pause after a failed attempt, if the node can build anyway. A firewall may make each attempt take minutes.
 const RETRY_DELAY: Duration = Duration::from_hours(1);
-/// How long the replaced copy stays for the builds that use it.
+/// The time for which the replaced copy stays for the builds that use it.
 const REPLACED_AGE: Duration = Duration::from_hours(24);
 /// The file with the version of the copy in use. Its time is that of the download.
 const VERSION_FILE: &str = "current/version";

@@ -22,7 +22,7 @@ use crate::transition::Transition;
 /// Begins to spread the instances evenly. While that is in progress, it returns the same job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rebalance {
-    /// The number of planned moves. It makes no more, so that it ends although the cluster keeps changing.
+    /// The number of planned moves. The job stops there, so that it ends even if the cluster keeps changing.
     pub moves: usize,
 }
 

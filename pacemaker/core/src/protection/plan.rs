@@ -1,4 +1,4 @@
-//! What a point to return to would consist of now, which backups it needs first, and what it would lack.
+//! Plans a point to return to: its parts, the backups that it needs first, and its gaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use crate::state::State;
 /// After a failed backup, requests ask for an approver for this long, instead of ordering the next one.
 const FAILURE_REMEMBERED: Span = Span::seconds(2 * 60);
 
-/// How much of the data a point has. It always has the definition.
+/// The amount of data in a point. It always has the definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PointDepth {
     /// None, before a change that starts no process. Such a change must not wait for a backup.

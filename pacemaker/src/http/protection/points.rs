@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 
-/// How long a request that can be repeated waits for backups. After a few seconds, clients try another pacemaker.
+/// The longest wait of a repeatable request for backups. After a few seconds, clients try another pacemaker.
 const BACKUP_WAIT: Duration = Duration::from_secs(2);
 /// The longest wait of a stream for backups, because a stream cannot be repeated.
 const STREAM_BACKUP_WAIT: Duration = Duration::from_secs(6 * 3_600);
@@ -61,7 +61,7 @@ impl PointMaker<'_> {
         self.request.depth > PointDepth::Definition || self.owns_definition()
     }
 
-    /// What the point would lack, if that needs an approver.
+    /// The gaps of the point that need an approver.
     pub(super) fn reason_to_wait(&self) -> Option<String> {
         self.is_useful()
             .then(|| self.plan().reasons(GapHandling::Wait))?

@@ -127,7 +127,7 @@ impl GuardedRequest {
         })
     }
 
-    /// What it does, in a user's words. `action` is that of its endpoint.
+    /// Describes the request in a user's words, given the action of its endpoint.
     pub(super) fn summary(&self, action: &str) -> String {
         let program = self
             .body::<Value>()

@@ -23,7 +23,7 @@ const FULL_CHMOD_ENGINE: u32 = 28;
 const DIFFERENCES_LISTED: usize = 20;
 /// The standard frontend, which turns a Dockerfile into steps. Each engine has a copy from its own time.
 const FRONTEND: &str = "docker/dockerfile";
-/// How long a build waits to learn whether the standard frontend can be fetched.
+/// The timeout for checking whether the standard frontend can be fetched.
 const FRONTEND_TIMEOUT: Duration = Duration::from_secs(20);
 /// The directory of the fetched programs in the sandbox.
 const FETCHED_PATH: &str = "/run/paasmaker/builder";
