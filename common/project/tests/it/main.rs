@@ -7,7 +7,6 @@ mod containers;
 #[cfg(test)]
 mod databases;
 #[cfg(test)]
-#[cfg(test)]
 mod keep;
 #[cfg(test)]
 mod languages;
@@ -15,5 +14,7 @@ mod languages;
 mod needs;
 #[cfg(test)]
 mod projects;
+#[cfg(test)]
+mod snapshots;
 #[cfg(test)]
 mod toolchains;

@@ -8,6 +8,8 @@ use project::{
     Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown, recognise,
 };
 
+use crate::snapshots;
+
 pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
     detect_on(files, &[])
 }
@@ -85,7 +87,8 @@ fn detect_for(
         compose,
         member: None,
     };
-    recognise("My shop!", &source)
+    snapshots::check(&source);
+    recognise(snapshots::NAME, &source)
 }
 
 /// What runs as the first type, once the manifest has passed every check.

@@ -1,0 +1,217 @@
+//! Compares the whole plan of every fixture, in each generation of rules, with the files in `tests/snapshots`.
+//!
+//! A test has a file in `released`, with the plans that deployed applications rely on. It has a file in `newest` if the
+//! rules for new applications give another plan. One generation is written in full, and the others as differences.
+//!
+//! `UPDATE_SNAPSHOTS=newest` rewrites `newest`, and adds new fixtures to `released`. `UPDATE_SNAPSHOTS=all` rewrites both.
+
+#![expect(clippy::disallowed_methods, reason = "snapshots are files")]
+
+use std::cell::RefCell;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::{env, fs, thread};
+
+use project::{ComposeOptions, DetectedProject, Existing, Source, recognise};
+
+/// The name of every fixture's directory.
+pub(crate) const NAME: &str = "My shop!";
+/// The most files that a heading names.
+const NAMED_MAX: usize = 8;
+/// The longest line that is written in full. Longer lines are our scripts, which are easier to review in `src`.
+const LINE_MAX_BYTES: usize = 600;
+
+/// The snapshots of the fixtures that a test has used so far.
+#[derive(Default)]
+struct Recording {
+    fixtures: usize,
+    released: String,
+}
+
+thread_local! {
+    /// Each test runs in a thread with its name.
+    static RECORDING: RefCell<Recording> = RefCell::default();
+}
+
+/// Checks the plans of the running test's next fixture.
+pub(crate) fn check(source: &Source<'_>) {
+    let [unplanned, first, second] =
+        [None, Some(true), Some(false)].map(|generation| plan(source, generation));
+    let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
+    RECORDING.with_borrow_mut(|recording| {
+        recording.fixtures += 1;
+        let heading = format!(
+            "==== {} ({:?}) {paths}",
+            recording.fixtures, source.approach
+        );
+        recording.released.extend([
+            format!("{}\n{second}", heading.trim_end()),
+            section("---- generation 1, compared with 2", &second, &first),
+            section("---- without a plan, compared with 1", &first, &unplanned),
+        ]);
+        compare("released", &recording.released, recording.fixtures);
+    });
+}
+
+/// The plan or the refusal in one generation.
+fn plan(source: &Source<'_>, generation: Option<bool>) -> String {
+    let with_generation = |existing: &Existing| Existing {
+        has_first_plan: generation.unwrap_or_default(),
+        ..existing.clone()
+    };
+    let known = source.existing.or(source.compose.existing);
+    let existing = with_generation(known.unwrap_or(&Existing::default()));
+    let of_compose = source.compose.existing.map(with_generation);
+    let source = Source {
+        existing: generation.and(Some(&existing)),
+        compose: ComposeOptions {
+            existing: of_compose.as_ref(),
+            ..source.compose
+        },
+        ..*source
+    };
+    match recognise(NAME, &source) {
+        Ok(project) => describe(&project),
+        Err(reason) => format!("refused: {reason}\n"),
+    }
+}
+
+fn describe(project: &DetectedProject) -> String {
+    // The variables that record the generation have their own test. Here, they would make all generations differ.
+    let is_marker =
+        |line: &str| line.contains("PAASMAKER_PLAN:") || line.contains("PAASMAKER_RULES:");
+    let manifest = project
+        .manifest
+        .lines()
+        .filter(|line| !line.is_empty() && !is_marker(line));
+    let mut lines: Vec<String> = manifest.map(str::to_owned).collect();
+    lines.extend(project.plan.iter().map(|item| match item.topic {
+        Some(topic) => format!("[{topic:?}] {item}"),
+        None => format!("[{:?}] {item}", item.kind),
+    }));
+    lines.extend(fields("Needs", &project.needs));
+    lines.extend(fields("Settings", &project.settings));
+    let values = project.settings.values.iter();
+    lines.extend(values.map(|((_, name), value)| format!("[Value] {name}={:?}", value.reveal())));
+    for line in &mut lines {
+        if line.len() > LINE_MAX_BYTES {
+            let add = |sum: u32, byte: u8| sum.wrapping_mul(31).wrapping_add(byte.into());
+            let checksum = line.bytes().fold(0, add);
+            *line = format!(
+                "{line:.100}… ({} bytes, checksum {checksum:08x})",
+                line.len()
+            );
+        }
+    }
+    lines.join("\n") + "\n"
+}
+
+/// A line for each field that does not have its default, so that a new field changes no snapshot.
+fn fields<T: Default + std::fmt::Debug>(label: &str, value: &T) -> Vec<String> {
+    let all = |value: &T| {
+        let mut fields: Vec<String> = Vec::new();
+        for line in format!("{value:#?}")
+            .lines()
+            .filter_map(|line| line.strip_prefix("    "))
+        {
+            if line.starts_with(char::is_alphabetic) {
+                fields.push(format!("[{label}]"));
+            }
+            fields.last_mut().unwrap().extend([" ", line.trim()]);
+        }
+        fields
+    };
+    let (mut fields, defaults) = (all(value), all(&T::default()));
+    fields.retain(|field| !defaults.contains(field));
+    fields
+}
+
+/// The differences under a heading; empty if there are none.
+fn section(heading: &str, old: &str, new: &str) -> String {
+    if old == new {
+        return String::new();
+    }
+    format!("{heading}\n{}", differences(old, new))
+}
+
+/// The removed and the added lines, each with its position in the old text.
+fn differences(old: &str, new: &str) -> String {
+    let (old, new) = (Vec::from_iter(old.lines()), Vec::from_iter(new.lines()));
+    // The number of lines that the rests of both texts have in common.
+    let mut shared = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
+    for (row, old_line) in old.iter().enumerate().rev() {
+        for (column, new_line) in new.iter().enumerate().rev() {
+            shared[row][column] = if old_line == new_line {
+                shared[row + 1][column + 1] + 1
+            } else {
+                shared[row + 1][column].max(shared[row][column + 1])
+            };
+        }
+    }
+    let (mut row, mut column, mut lines) = (0, 0, Vec::new());
+    while row < old.len() || column < new.len() {
+        if old.get(row) == new.get(column) {
+            (row, column) = (row + 1, column + 1);
+        } else if row < old.len() && shared[row + 1][column] == shared[row][column] {
+            lines.push(format!("{:3} - {}\n", row + 1, old[row]));
+            row += 1;
+        } else {
+            lines.push(format!("{row:3} + {}\n", new[column]));
+            column += 1;
+        }
+    }
+    lines.concat()
+}
+
+/// The running test's file in a folder of snapshots.
+fn file(folder: &str) -> PathBuf {
+    let test = thread::current().name().unwrap().replace("::", "/");
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/snapshots/{folder}/{test}.txt"))
+}
+
+/// Compares the snapshots of a test's first fixtures with its file, or rewrites the file.
+fn compare(folder: &str, actual: &str, fixtures: usize) {
+    let path = file(folder);
+    let stored = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        result => result.unwrap(),
+    };
+    let number = |line: &str| {
+        line.strip_prefix("==== ")?
+            .split(' ')
+            .next()?
+            .parse::<usize>()
+            .ok()
+    };
+    let expected: String = stored
+        .split_inclusive('\n')
+        .take_while(|line| number(line).is_none_or(|number| number <= fixtures))
+        .collect();
+    let is_new_fixture = actual.strip_prefix(&stored).and_then(number).is_some();
+    let scope = if folder == "newest" || is_new_fixture {
+        "newest"
+    } else {
+        "all"
+    };
+    if !env::var("UPDATE_SNAPSHOTS").is_ok_and(|value| value == "all" || value == scope) {
+        assert!(
+            actual == expected,
+            "the plan differs from {}; if that is intended, run the test with UPDATE_SNAPSHOTS={scope}\n{}",
+            path.display(),
+            differences(&expected, actual)
+        );
+    } else if !actual.is_empty() {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, actual).unwrap();
+    } else if !stored.is_empty() {
+        fs::remove_file(path).unwrap();
+    }
+}
+
+#[test]
+fn differences_show_removed_added_and_moved_lines() {
+    assert_eq!(
+        differences("a\nb\nc\n", "b\nd\nc\na\n"),
+        "  1 - a\n  2 + d\n  3 + a\n"
+    );
+}
