@@ -25,5 +25,15 @@ pub const SETTINGS_KEY: &str = "settings";
 pub const PLAN: &str = "PAASMAKER_PLAN";
 /// Its value for applications that keep the first rules, because later ones would change their builds.
 pub const FIRST_PLAN: &str = "on";
-/// Its value for new applications.
-pub const CURRENT_PLAN: &str = "2";
+/// Its value in the manifests of all later generations: older clusters observe a first start only with this value.
+pub const SECOND_PLAN: &str = "2";
+/// The variable that records a generation after the second.
+pub const RULES: &str = "PAASMAKER_RULES";
+/// Its value for new applications. A user chooses their rules by setting [`PLAN`] to this value.
+pub const THIRD_PLAN: &str = "3";
+
+/// True for a value of [`PLAN`] with which the cluster observes the files that an application writes.
+#[must_use]
+pub fn is_observed(plan: &str) -> bool {
+    [SECOND_PLAN, THIRD_PLAN].contains(&plan)
+}

@@ -24,7 +24,7 @@ use std::path::Path;
 
 use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
-use common::suggestions::{CURRENT_PLAN, FIRST_PLAN, PLAN};
+use common::suggestions::{FIRST_PLAN, PLAN, SECOND_PLAN};
 
 use super::Source;
 use crate::code::Code;
@@ -132,7 +132,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
         if existing.has_first_plan {
             FIRST_PLAN
         } else {
-            CURRENT_PLAN
+            SECOND_PLAN
         },
     );
     let layout = pattern!(r"^([\w-]+/){0,2}(templates|views)/(index|home)\.\w+$");

@@ -19,7 +19,7 @@ use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::id::{InstanceId, PluginName, ServiceName};
 use crate::protocol::Feature;
 use crate::secret::Hidden;
-use crate::suggestions::{CURRENT_PLAN, PLAN};
+use crate::suggestions::{PLAN, is_observed};
 
 /// The usual extensions of SQLite databases.
 pub const SQLITE_EXTENSIONS: [&str; 3] = [".sqlite3", ".sqlite", ".db"];
@@ -268,11 +268,11 @@ pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
 }
 
 impl VersionSpec {
-    /// True if its manifest was concluded with today's rules, by `pm deploy` or by `pm init`.
+    /// True if its manifest was concluded with the second generation of rules or a later one, by `pm deploy` or by `pm init`.
     #[must_use]
     pub fn has_current_plan(&self) -> bool {
         let mut types = self.instance_types.iter();
-        types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| plan == CURRENT_PLAN))
+        types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| is_observed(plan)))
     }
 
     /// Reads a path of `pm keep`. If only some types have images, the absolute paths are theirs.

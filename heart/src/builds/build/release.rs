@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use common::assignment::{AssignedBuild, BuildState, PackageReference};
 use common::instance::{Failure, FailureCode};
-use common::suggestions::{CURRENT_PLAN, PLAN};
+use common::suggestions::{PLAN, is_observed};
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, remove};
@@ -105,10 +105,7 @@ async fn check_written(
     started: SystemTime,
 ) -> Result<(), Failure> {
     let subject = assigned.is_release.then(|| assigned.subject.clone());
-    let is_watched = assigned
-        .env
-        .get(PLAN)
-        .is_some_and(|plan| plan == CURRENT_PLAN);
+    let is_watched = assigned.env.get(PLAN).is_some_and(|plan| is_observed(plan));
     let checked = keep::blocking(move || {
         Ok(subject.map_or(Ok(()), |subject| {
             if is_watched {
