@@ -15,43 +15,12 @@
     clippy::arithmetic_side_effects
 )]
 
-mod app_json;
-mod apt;
-mod built_image;
-mod code;
-mod compose;
-mod crontab;
-mod deno;
-mod dependencies;
-mod divio;
-mod docker;
-mod dotcloud;
-mod dotnet;
-mod draft;
-mod elixir;
-mod frameworks;
-mod go;
-mod ini;
-mod java;
-mod keep;
-mod members;
+mod containers;
+mod languages;
 mod needs;
-mod netlify;
-mod node;
-
-mod php;
+mod plan;
 mod platforms;
-mod procfile;
-mod python;
 mod route;
-mod ruby;
-mod rust;
-mod static_site;
-mod supervisord;
-mod thirty_loops;
-mod uv_workspace;
-mod version;
-mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -63,12 +32,12 @@ use common::pattern;
 use common::plan::{PlanItem, PlanItemKind};
 use toml::de::{DeTable, DeValue};
 
-pub use compose::{ComposeOptions, ComposeSettings};
-pub use draft::write::without_suggestions;
+pub use containers::compose::{ComposeOptions, ComposeSettings};
+pub use languages::version::toolchain::Toolchains;
+pub use languages::workspace::needs_workspace;
 pub use needs::{Existing, ExistingType, Needs};
+pub use plan::draft::write::without_suggestions;
 pub use route::{from_image, recognise};
-pub use version::toolchain::Toolchains;
-pub use workspace::needs_workspace;
 
 /// Files that make a directory an application.
 const MARKER_FILES: [&str; 9] = [

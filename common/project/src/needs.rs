@@ -7,11 +7,13 @@
 //!
 //! Running applications must not change, so only those that had a plan at their first deployment get one.
 
+mod code;
 mod databases;
 mod django;
 mod drivers;
 mod environments;
 mod files;
+pub(crate) mod keep;
 mod letter_case;
 mod migrations;
 mod port;
@@ -26,13 +28,13 @@ use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
 use common::suggestions::{FIRST_PLAN, PLAN, SECOND_PLAN};
 
-use super::Source;
-use crate::code::Code;
-use crate::dependencies::Dependencies;
-use crate::draft::{Draft, Process, Program};
-use crate::frameworks::{self, Used};
+use crate::Source;
+use crate::languages::dependencies::Dependencies;
+use crate::languages::frameworks::{self, Used};
+use crate::languages::python;
+use crate::needs::code::Code;
 use crate::pattern::pattern;
-use crate::python;
+use crate::plan::draft::{Draft, Process, Program};
 
 /// The parts of an application that its project need not provide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

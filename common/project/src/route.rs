@@ -2,14 +2,15 @@
 
 use common::application::image::Capability;
 
-use crate::draft::{self, Draft, check_names};
-use crate::static_site::SITES;
-use crate::{
-    Approach, DetectedProject, Source, Unknown, app_json, application_directories, apt,
-    built_image, compose, deno, divio, docker, dotcloud, dotnet, elixir, go, java, keep, needs,
-    node, php, platforms, procfile, python, ruby, rust, static_site, thirty_loops, uv_workspace,
-    version, workspace,
+use crate::containers::{built_image, compose, docker};
+use crate::languages::static_site::{self, SITES};
+use crate::languages::{
+    deno, dotnet, elixir, go, java, node, php, python, ruby, rust, uv_workspace, version, workspace,
 };
+use crate::needs::{self, keep};
+use crate::plan::draft::{self, Draft, check_names};
+use crate::platforms::{app_json, apt, declarations, divio, dotcloud, procfile, thirty_loops};
+use crate::{Approach, DetectedProject, Source, Unknown, application_directories};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -141,7 +142,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let mut draft = Draft::new(name);
     let mut is_old_platform = false;
     let is_complete = if procfile::add(source, &mut draft) {
-        platforms::add_to_procfile(source, &mut draft);
+        declarations::add_to_procfile(source, &mut draft);
         warn_other_platforms(source, &mut draft, procfile::FILE);
         keep::add(source, &mut draft);
         false
@@ -155,7 +156,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         true
     } else {
         let is_built = add_containers(source, &mut draft);
-        platforms::add(source, &mut draft);
+        declarations::add(source, &mut draft);
         keep::add(source, &mut draft);
         is_built
     };
@@ -296,7 +297,7 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
 fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, counts: &str) {
     let all = dotcloud::FILES.iter().chain(&compose::FILES);
     let all = all
-        .chain(&[thirty_loops::FILE, docker::FILE, platforms::fly::FILE])
+        .chain(&[thirty_loops::FILE, docker::FILE, declarations::fly::FILE])
         .copied();
     let is_read = |file: &str| file == counts || draft.platform_file == Some(file);
     let unread: Vec<_> = all

@@ -13,9 +13,9 @@ use self::credentials::{templates, url_template};
 use super::django::Settings;
 use super::variables::{Variable, Variables};
 use super::{Survey, environments};
-use crate::draft::Draft;
-use crate::draft::database::Database;
 use crate::pattern::{capture, compile, pattern};
+use crate::plan::draft::Draft;
+use crate::plan::draft::database::Database;
 
 /// A kind of database, and the signs of it in a project.
 struct Product {

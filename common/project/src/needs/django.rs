@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 
 use super::databases::is_remote;
 use super::{Survey, generate};
-use crate::code::{Code, File, Match, expression};
-use crate::draft::{Command, Draft};
-use crate::frameworks::SECRET_LENGTH;
+use crate::languages::frameworks::SECRET_LENGTH;
+use crate::needs::code::{Code, File, Match, expression};
 use crate::pattern::{capture, pattern};
+use crate::plan::draft::{Command, Draft};
 
 const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER: &str = include_str!("django.py");

@@ -6,9 +6,9 @@ use common::manifest::service::{MYSQL, POSTGRES};
 use super::Existing;
 use super::databases::connection::report;
 use crate::Source;
-use crate::draft::database::Database;
-use crate::draft::{Command, Draft};
 use crate::pattern::{compile, pattern};
+use crate::plan::draft::database::Database;
+use crate::plan::draft::{Command, Draft};
 
 /// The files that list packages, or that call PHP's own drivers.
 const FILES: &str = r"^(go\.mod|Cargo\.toml|mix\.exs|pom\.xml|([\w-]+/)?build\.gradle(\.kts)?|[^/]+\.csproj|composer\.json|([\w-]+/)?[\w.-]+\.php)$";

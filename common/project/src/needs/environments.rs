@@ -7,9 +7,9 @@ use common::launch::quoted;
 
 use super::Survey;
 use super::databases::{Storage, is_remote};
-use crate::code::{File, literals};
-use crate::draft::{Command, Draft};
+use crate::needs::code::{File, literals};
 use crate::pattern::pattern;
+use crate::plan::draft::{Command, Draft};
 
 /// The file, if it has nothing for production that must be respected.
 pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File> {

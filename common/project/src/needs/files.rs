@@ -5,12 +5,11 @@ use common::launch::quoted;
 use super::Survey;
 use super::databases::Storage;
 use super::variables::{Variable, Variables};
-use crate::code::{File, Match, expression};
-use crate::draft::Draft;
-use common::application::keep::KeptPath;
-
-use crate::keep::is_database;
+use crate::needs::code::{File, Match, expression};
+use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};
+use crate::plan::draft::Draft;
+use common::application::keep::KeptPath;
 
 /// The most places with the path of a database that are followed.
 const DATABASES_MAX: usize = 100;
@@ -69,7 +68,7 @@ pub(super) fn are_hidden(source: &crate::Source<'_>, draft: &Draft) -> bool {
     .iter()
     .any(|file| source.has(file));
     let is_guess = |(path, place): &(KeptPath, String)| {
-        path.is_database() && crate::draft::plan::is_guess(place)
+        path.is_database() && crate::plan::draft::plan::is_guess(place)
     };
     is_compiled || draft.tools.contains_key("dotnet") || draft.keep.iter().any(is_guess)
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::launch::quoted;
 
 use super::Survey;
-use crate::draft::Draft;
 use crate::pattern::pattern;
+use crate::plan::draft::Draft;
 
 /// The endings that an import can leave out.
 const ENDINGS: [&str; 6] = ["", ".js", ".ts", ".jsx", ".tsx", ".json"];

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::Survey;
 use super::databases::Storage;
-use crate::draft::{Command, Draft, Program};
-use crate::frameworks::{Migration, Used};
-use crate::node;
+use crate::languages::frameworks::{Migration, Used};
+use crate::languages::node;
 use crate::pattern::{capture, compile, pattern};
+use crate::plan::draft::{Command, Draft, Program};
 
 /// Runs the file in its argument if the database has no tables. Such files often drop tables first.
 const ONCE: &str = r#"node -e '(async file => { const client = new (require("pg").Client)(process.env.DATABASE_URL); await client.connect(); if (!(await client.query("select from pg_tables where schemaname = current_schema")).rowCount) file.endsWith(".sql") ? await client.query(fs.readFileSync(file, "utf8")) : child_process.execFileSync("node", [file], {stdio: "inherit"}); process.exit() })(process.argv[1])'"#;
@@ -91,7 +91,7 @@ fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<St
         .iter()
         .filter_map(|process| match &process.program {
             Program::Shell(command) => Some(command.clone()),
-            Program::Image(_) => Some(crate::docker::built_text(survey.source)),
+            Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
             Program::Files(_) | Program::Pages(_) => None,
         });
     let mut commands: Vec<String> = own.collect();

@@ -2,9 +2,9 @@
 
 use super::Survey;
 use super::variables::Variables;
-use crate::draft::{Draft, Program, WEB};
-use crate::frameworks;
+use crate::languages::frameworks;
 use crate::pattern::{capture, pattern};
+use crate::plan::draft::{Draft, Program, WEB};
 
 /// The most calls that are examined.
 const CALLS_MAX: usize = 20;

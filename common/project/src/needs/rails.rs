@@ -2,9 +2,9 @@
 
 use super::Survey;
 use super::databases::Storage;
-use crate::draft::Draft;
-use crate::draft::database::Database;
 use crate::pattern::{capture, pattern};
+use crate::plan::draft::Draft;
+use crate::plan::draft::database::Database;
 
 const FILE: &str = "config/database.yml";
 

@@ -6,9 +6,9 @@ use common::secret::is_secret_name;
 use super::databases::is_remote;
 use super::variables::{Variable, Variables, examples};
 use super::{Survey, generate};
-use crate::draft::Draft;
-use crate::frameworks::{SECRET_LENGTH, URL};
+use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::pattern::{capture, pattern};
+use crate::plan::draft::Draft;
 
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;

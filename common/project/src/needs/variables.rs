@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::manifest::{runtime, variable_name};
 
 use super::Survey;
-use crate::code::{File, Match, expression, literals};
+use crate::needs::code::{File, Match, expression, literals};
 use crate::pattern::{capture, pattern};
 
 /// The file in which Varlock declares variables.

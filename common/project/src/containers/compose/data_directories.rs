@@ -1,0 +1,86 @@
+//! The directories that a compose file keeps for the project's own image, when only that image runs.
+
+use std::path::Path;
+
+use common::application::image::{absolute_path, is_disposable};
+use common::manifest::tree::{Entry, Node};
+
+use super::{is_public, load, other_directory, product_of, services_of, variables};
+use crate::Source;
+use crate::containers::docker;
+use crate::pattern::pattern;
+use crate::plan::draft::Draft;
+
+/// Adds the data directories of the service that runs the project's image, and the variables that point into them.
+pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
+    let Some((file, Ok(root))) = load(source) else {
+        return;
+    };
+    let is_own = |entry: &&Entry| {
+        let image = entry
+            .value
+            .get("image")
+            .and_then(Node::text)
+            .unwrap_or_default();
+        let is_built =
+            entry.value.get("build").is_some() && other_directory(&entry.value).is_none();
+        is_built || product_of(image).eq_ignore_ascii_case(&draft.name)
+    };
+    let own = services_of(&root).iter().filter(is_own);
+    let Some(service) = own.min_by_key(|entry| !is_public(&entry.value)) else {
+        return;
+    };
+    let reason = format!("{file}:{}", service.position.line);
+    let mounts = service
+        .value
+        .get("volumes")
+        .map(Node::items)
+        .unwrap_or_default();
+    for path in mounts
+        .iter()
+        .filter_map(|mount| data_directory(source, mount))
+    {
+        for (name, value) in variables(service.value.get("environment")) {
+            if let Some(value) =
+                value.filter(|value| !value.contains('$') && is_below(value, &path))
+            {
+                draft.env.entry(name).or_insert(value);
+            }
+        }
+        draft.explain(&reason, format!("the application stores data in `{path}`"));
+        draft.disks.push(path);
+    }
+}
+
+/// True for a path or the URL of a file in a directory.
+pub(crate) fn is_below(value: &str, directory: &str) -> bool {
+    Path::new(&*pattern!(r"^(sqlite[\w+]*|file):/*/").replace(value, "/")).starts_with(directory)
+}
+
+/// The path of a mount in the container, unless it is for code, configuration or the machine's own files.
+fn data_directory(source: &Source<'_>, mount: &Node) -> Option<String> {
+    let (from, to) = match mount.text() {
+        // The default of a variable has a colon too.
+        Some(text) => text
+            .rsplit_once(":/")
+            .map(|(from, to)| (from, format!("/{to}")))?,
+        None => (
+            mount.get("source")?.text()?,
+            mount.get("target")?.text()?.to_owned(),
+        ),
+    };
+    let (to, options) = to.split_once(':').unwrap_or((&to, ""));
+    let prefix = format!("{}/", from.trim_start_matches("./").trim_end_matches('/'));
+    let has_files = |path: &String| {
+        path.strip_prefix(&prefix)
+            .is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name))
+    };
+    let is_data = !options.split(',').any(|option| option == "ro")
+        && !pattern!(r"^\.{0,2}/?$|^\$\{?PWD\}?/?$|^/(etc|dev|proc|sys|run|var/run)/")
+            .is_match(from)
+        && !pattern!(r"\w\.\w+$|/\.env$|node_modules|venv|static|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]").is_match(to)
+        && !is_disposable(to)
+        && !source.paths.iter().any(has_files);
+    absolute_path(to)
+        .filter(|path| is_data && Some(path) != docker::working_directory(source).as_ref())
+}

@@ -1,0 +1,227 @@
+//! Reads a compose file together with those that it includes or extends.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use common::manifest::parse_foreign;
+use common::manifest::tree::{MergeTag, Node};
+
+use super::scope::{ENV_FILE, FILE_LIST, Scope, read_file};
+use super::service::{Layer, Service, relative};
+use super::services_of;
+use crate::{Source, Unknown};
+
+/// The most files to read, counting repetitions. Real projects have a dozen; this ends cycles.
+const READS_MAX: usize = 200;
+
+/// The longest chain of `extends`.
+const LAYERS_MAX: usize = 16;
+
+/// The services of a project, and the top levels of their files.
+#[derive(Debug, Default)]
+pub(super) struct Document {
+    pub(super) services: Vec<Service>,
+    roots: Vec<Layer>,
+    /// The parsed files, by their paths.
+    files: BTreeMap<String, Rc<Node>>,
+    reads: usize,
+}
+
+impl Document {
+    /// Reads a project. The `.env` files of included projects add to `scope`.
+    pub(super) fn read(
+        file: &str,
+        source: &Source<'_>,
+        scope: &mut Scope,
+    ) -> Result<Self, Unknown> {
+        let mut document = Self::default();
+        let listed = scope
+            .value(FILE_LIST)
+            .or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned());
+        let listed = listed.filter(|files| !files.is_empty());
+        let paths = listed.as_deref().unwrap_or(file).split(':');
+        let paths = paths.map(|path| relative(path).unwrap_or_else(|| path.to_owned()));
+        let project = Project {
+            directory: ".".to_owned(),
+            paths: paths.collect(),
+            cause: ENV_FILE.to_owned(),
+        };
+        document.add(&project, source, scope)?;
+        Ok(document)
+    }
+
+    /// The definition of a named volume, config or secret.
+    pub(super) fn resource(&self, kind: &str, name: &str) -> Option<(&Layer, &Node)> {
+        let mut roots = self.roots.iter().rev();
+        roots.find_map(|root| Some((root, root.node.get(kind)?.get(name)?)))
+    }
+
+    /// Adds the files of one project. Later ones change the services of earlier ones.
+    fn add(
+        &mut self,
+        project: &Project,
+        source: &Source<'_>,
+        scope: &mut Scope,
+    ) -> Result<(), Unknown> {
+        for path in &project.paths {
+            self.reads = self.reads.saturating_add(1);
+            if self.reads > READS_MAX {
+                return Err(Unknown(format!(
+                    "{}: more than {READS_MAX} files are included: check whether they include each other",
+                    project.cause
+                )));
+            }
+            let root = Layer {
+                node: self.parse(path, &project.cause, source)?,
+                file: path.clone(),
+                directory: project.directory.clone(),
+            };
+            for node in root.node.one_or_more("include") {
+                let included = Project::included(node, &root, source, scope)?;
+                self.add(&included, source, scope)?;
+            }
+            for entry in services_of(&root.node) {
+                if entry.key.starts_with("x-") && root.node.get("services").is_none()
+                    || entry.key == "include" && entry.value.entries().is_empty()
+                {
+                    continue;
+                }
+                let own = root.with(&entry.value);
+                if entry.value.merge_tag.is_some() {
+                    self.services.retain(|service| service.name != entry.key);
+                }
+                if entry.value.merge_tag == Some(MergeTag::Reset) {
+                    continue;
+                }
+                let layers = self.layers(own, source, scope)?;
+                if let Some(service) = self
+                    .services
+                    .iter_mut()
+                    .find(|service| service.name == entry.key)
+                {
+                    service.add_layers(layers);
+                } else {
+                    let mut service = Service {
+                        name: entry.key.clone(),
+                        cause: format!("{path}:{}", entry.position.line),
+                        ..Service::default()
+                    };
+                    service.add_layers(layers);
+                    self.services.push(service);
+                }
+            }
+            self.roots.push(root);
+        }
+        Ok(())
+    }
+
+    /// The definitions that a service extends, followed by its own.
+    fn layers(
+        &mut self,
+        own: Layer,
+        source: &Source<'_>,
+        scope: &Scope,
+    ) -> Result<Vec<Layer>, Unknown> {
+        let (mut layers, mut layer) = (Vec::new(), own);
+        while let Some(extends) = layer.node.get("extends") {
+            let cause = layer.place(extends);
+            let text = |node: &Node| scope.fill(node.text().unwrap_or_default()).text;
+            let name = text(extends.get("service").unwrap_or(extends));
+            let mut base = layer.clone();
+            if let Some(file) = extends.get("file") {
+                base.file = layer.path(&text(file)).ok_or_else(|| outside(&cause))?;
+                base.directory = directory_of(&base.file);
+            }
+            let root = self.parse(&base.file, &cause, source)?;
+            let found = services_of(&root).iter().find(|entry| entry.key == name);
+            let found = found.filter(|_| layers.len() < LAYERS_MAX).ok_or_else(|| {
+                Unknown(format!(
+                    "{cause}: {} has no service `{name}`, or services extend each other",
+                    base.file
+                ))
+            })?;
+            layers.push(std::mem::replace(&mut layer, base.with(&found.value)));
+        }
+        layers.push(layer);
+        layers.reverse();
+        Ok(layers)
+    }
+
+    fn parse(&mut self, path: &str, cause: &str, source: &Source<'_>) -> Result<Rc<Node>, Unknown> {
+        if let Some(root) = self.files.get(path) {
+            return Ok(Rc::clone(root));
+        }
+        let text = relative(path).and_then(|path| (source.read)(&path));
+        let text =
+            text.ok_or_else(|| Unknown(format!("{cause}: the project has no file {path}")))?;
+        let root = parse_foreign(&text)
+            .and_then(|(root, faults)| faults.into_iter().next().map_or(Ok(root), Err))
+            .map_err(|fault| Unknown(format!("{path}:{}: {}", fault.line, fault.message)))?;
+        self.files.insert(path.to_owned(), Rc::clone(&root));
+        Ok(root)
+    }
+}
+
+/// The files of one project, and the place that names them.
+struct Project {
+    directory: String,
+    paths: Vec<String>,
+    cause: String,
+}
+
+impl Project {
+    /// Reads an entry of `include`, and adds its variables to `scope`.
+    fn included(
+        node: &Node,
+        root: &Layer,
+        source: &Source<'_>,
+        scope: &mut Scope,
+    ) -> Result<Self, Unknown> {
+        let cause = root.place(node);
+        let paths_of = |key| -> Result<Vec<String>, Unknown> {
+            let short = node.text().filter(|_| key == "path");
+            let texts = node.one_or_more(key).filter_map(Node::text).chain(short);
+            texts
+                .map(|path| {
+                    root.path(&scope.fill(path).text)
+                        .ok_or_else(|| outside(&cause))
+                })
+                .collect()
+        };
+        let (paths, mut env_files) = (paths_of("path")?, paths_of("env_file")?);
+        let directory = paths_of("project_directory")?.pop();
+        let directory = directory.or_else(|| paths.first().map(|path| directory_of(path)));
+        let directory =
+            directory.ok_or_else(|| Unknown(format!("{cause}: `include` names no file")))?;
+        if env_files.is_empty() {
+            env_files.extend(relative(&format!("{directory}/{ENV_FILE}")));
+        }
+        let mut values = BTreeMap::new();
+        for file in &env_files {
+            values.extend(read_file(source, file)?.unwrap_or_default());
+        }
+        scope.include(values).map_err(|name| {
+            Unknown(format!(
+                "{cause}: included projects have different values for {name}, but an application has one: rename it in one of them"
+            ))
+        })?;
+        Ok(Self {
+            directory,
+            paths,
+            cause,
+        })
+    }
+}
+
+fn directory_of(file: &str) -> String {
+    let directory = file
+        .rsplit_once('/')
+        .map_or(".", |(directory, _)| directory);
+    directory.to_owned()
+}
+
+fn outside(cause: &str) -> Unknown {
+    Unknown(format!(
+        "{cause}: the file is outside of the project: deploy the directory that contains both"
+    ))
+}

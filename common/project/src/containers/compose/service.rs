@@ -1,0 +1,258 @@
+//! One service of a compose file, with the definitions that it extends.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use common::manifest::tree::{Entry, Node};
+
+use super::scope::Scope;
+use crate::plan::draft::label;
+
+/// The condition of `depends_on` that waits for the end of a service.
+pub(super) const COMPLETED: &str = "service_completed_successfully";
+
+/// A service that gets requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Site {
+    pub(super) service: String,
+    /// None to ask its image.
+    pub(super) port: Option<u16>,
+    /// The service whose hostname it shares, and its path there.
+    pub(super) parent: Option<(String, String)>,
+}
+
+/// A mapping in a file.
+#[derive(Clone, Debug)]
+pub(super) struct Layer {
+    pub(super) node: Rc<Node>,
+    pub(super) file: String,
+    /// The directory that its paths are relative to.
+    pub(super) directory: String,
+}
+
+impl Layer {
+    /// Another mapping of the same file.
+    pub(super) fn with(&self, node: &Rc<Node>) -> Self {
+        Self {
+            node: Rc::clone(node),
+            ..self.clone()
+        }
+    }
+
+    /// The file and the line of one of its values.
+    pub(super) fn place(&self, node: &Node) -> String {
+        format!("{}:{}", self.file, node.position.line)
+    }
+
+    /// One of its paths, relative to the project; none if it leads outside.
+    pub(super) fn path(&self, path: &str) -> Option<String> {
+        let is_absolute = path.starts_with(['/', '~']);
+        relative(&format!("{}/{path}", self.directory)).filter(|_| !is_absolute)
+    }
+}
+
+/// Normalizes a path below the project's directory.
+pub(super) fn relative(path: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for name in path.split('/') {
+        match name {
+            "" | "." => {}
+            ".." => drop(names.pop()?),
+            name => names.push(name),
+        }
+    }
+    let is_inside = !path.starts_with(['/', '~']) && !path.contains(':');
+    let path = if names.is_empty() {
+        ".".to_owned()
+    } else {
+        names.join("/")
+    };
+    is_inside.then_some(path)
+}
+
+/// A service.
+#[derive(Debug, Default)]
+pub(super) struct Service {
+    pub(super) name: String,
+    /// The file and the line.
+    pub(super) cause: String,
+    /// Its definitions. Later ones win, and lists are joined.
+    pub(super) layers: Vec<Layer>,
+    /// The templates of its variables. `$NAME` is left out if it has no value.
+    pub(super) environment: BTreeMap<String, String>,
+}
+
+/// A port under `ports` or `expose`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Port {
+    /// The port inside of the container.
+    pub(super) target: u16,
+    /// The port of the machine; none for a random one.
+    pub(super) published: Option<u16>,
+    /// True if it is published only on the loopback interface.
+    pub(super) is_local: bool,
+}
+
+impl Service {
+    /// The name of its type.
+    pub(super) fn label(&self) -> String {
+        label(&self.name)
+    }
+
+    /// Adds later definitions. Their tags `!reset` and `!override` discard parts of the earlier ones.
+    pub(super) fn add_layers(&mut self, layers: Vec<Layer>) {
+        for layer in layers {
+            for earlier in &mut self.layers {
+                earlier.node = earlier.node.without_tagged(&layer.node);
+            }
+            self.layers.push(layer.with(&layer.node.without_resets()));
+        }
+    }
+
+    /// The value at a path of keys, and the definition that has it.
+    pub(super) fn find(&self, path: &[&str]) -> Option<(&Layer, &Node)> {
+        self.layers.iter().rev().find_map(|layer| {
+            let node = path
+                .iter()
+                .try_fold(&*layer.node, |node, key| node.get(key))?;
+            (!node.is_null()).then_some((layer, node))
+        })
+    }
+
+    /// The text at a path of keys, with the values of its variables.
+    pub(super) fn text(&self, path: &[&str], scope: &Scope) -> Option<String> {
+        Some(scope.fill_visible(self.find(path)?.1.text()?).text)
+    }
+
+    /// The keys of all definitions.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&Layer, &Entry)> {
+        let layers = self.layers.iter();
+        layers.flat_map(|layer| layer.node.entries().iter().map(move |entry| (layer, entry)))
+    }
+
+    /// The entries of the lists under a key.
+    pub(super) fn items<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (&'a Layer, &'a Node)> {
+        let layers = self.layers.iter();
+        layers.flat_map(move |layer| layer.node.one_or_more(key).map(move |node| (layer, node)))
+    }
+
+    /// The pairs under a path of keys, each written as a mapping or as a list of `NAME=value`.
+    pub(super) fn pairs(&self, path: &[&str]) -> Vec<(String, Option<String>)> {
+        let nodes = self.layers.iter().map(|layer| {
+            path.iter()
+                .try_fold(&*layer.node, |node, key| node.get(key))
+        });
+        nodes.flat_map(super::variables).collect()
+    }
+
+    /// The names by which others reach it, its own first.
+    pub(super) fn names(&self, all: &[Self], scope: &Scope) -> Vec<String> {
+        let networks = self
+            .layers
+            .iter()
+            .filter_map(|one| one.node.get("networks"));
+        let aliases = networks
+            .flat_map(Node::entries)
+            .flat_map(|network| network.value.one_or_more("aliases"))
+            .filter_map(Node::text);
+        let links = all.iter().flat_map(|other| other.items("links"));
+        let links =
+            links.filter_map(|(_, link)| link.text()?.strip_prefix(&self.name)?.strip_prefix(':'));
+        let own = ["container_name", "hostname"].into_iter();
+        let own = own.filter_map(|key| self.find(&[key])?.1.text());
+        let mut names = vec![self.name.clone()];
+        for name in own
+            .chain(aliases)
+            .chain(links)
+            .map(|one| scope.fill(one).text)
+        {
+            if !name.is_empty() && !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    /// The condition under which it starts after another service; none if it does not wait for that.
+    pub(super) fn condition_for(&self, other: &str) -> Option<&str> {
+        let lists = ["depends_on", "links"]
+            .into_iter()
+            .flat_map(|key| self.items(key));
+        let mut listed = lists.filter_map(|(_, node)| node.text()?.split(':').next());
+        let mut layers = self.layers.iter();
+        let is_awaited = listed.any(|name| name == other)
+            || layers.any(|one| {
+                one.node
+                    .get("depends_on")
+                    .is_some_and(|all| all.get(other).is_some())
+            });
+        let condition = self.find(&["depends_on", other, "condition"]);
+        is_awaited.then(|| {
+            condition
+                .and_then(|(_, node)| node.text())
+                .unwrap_or("service_started")
+        })
+    }
+
+    /// The TCP ports under `ports` or `expose`. Of a range, the first counts.
+    pub(super) fn ports(&self, key: &str, scope: &Scope) -> Vec<Port> {
+        let ports = self.items(key).filter_map(|(_, node)| {
+            let text = |node: Option<&Node>| {
+                scope
+                    .fill(node.and_then(Node::text).unwrap_or_default())
+                    .text
+            };
+            let [address, published, target, protocol] =
+                ["host_ip", "published", "target", "protocol"].map(|key| text(node.get(key)));
+            let short = match node.text() {
+                Some(_) => text(Some(node)),
+                None => format!("{address}:{published}:{target}/{protocol}"),
+            };
+            let number = |text: &str| {
+                text.split(['-', '/'])
+                    .next()?
+                    .parse()
+                    .ok()
+                    .filter(|port| *port != 0)
+            };
+            let mut parts = short.rsplitn(3, ':');
+            Some(Port {
+                target: parts
+                    .next()
+                    .filter(|one| !one.ends_with("/udp"))
+                    .and_then(number)?,
+                published: parts.next().and_then(number),
+                is_local: parts.next().is_some_and(|address| {
+                    ["127.", "localhost", "[::1]", "::1"]
+                        .iter()
+                        .any(|start| address.starts_with(start))
+                }),
+            })
+        });
+        ports.collect()
+    }
+
+    /// The last part of its image's name, such as `postgres`.
+    pub(super) fn product(&self, scope: &Scope) -> String {
+        let image = self.text(&["image"], scope).unwrap_or_default();
+        let name = image
+            .split('@')
+            .next()
+            .unwrap_or_default()
+            .rsplit('/')
+            .next();
+        name.and_then(|name| name.split(':').next())
+            .unwrap_or_default()
+            .to_owned()
+    }
+
+    /// The templates of its commands and its health check.
+    pub(super) fn commands(&self) -> Vec<&str> {
+        let paths = [&["command"][..], &["entrypoint"], &["healthcheck", "test"]];
+        let nodes = paths
+            .into_iter()
+            .filter_map(|path| Some(self.find(path)?.1));
+        let words = nodes.flat_map(|node| node.items().iter().map(|word| &**word).chain([node]));
+        words.filter_map(Node::text).collect()
+    }
+}

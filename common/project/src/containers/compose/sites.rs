@@ -1,0 +1,250 @@
+//! Chooses the public services. The first source that says anything decides: the user, the running application, a
+//! catalog's conventions, and then the published ports, of which only one service's count.
+
+use common::application::image::is_http_port;
+
+use super::service::{COMPLETED, Port, Service, Site};
+use super::translation::Translation;
+use crate::Unknown;
+use crate::plan::draft::Draft;
+use crate::plan::draft::database::Database;
+
+/// The choice that makes no service public.
+const NONE: &str = "none";
+
+/// Images that are in a file for its developers, and show data or mail to whoever reaches them.
+const TOOLS: &str = "adminer mailcatcher maildev mailhog mailpit mongo mongo-express pgadmin4 pgweb phpmyadmin redis-commander \
+    redisinsight";
+
+impl Translation<'_> {
+    /// The services that get requests. If that is unclear, there are none, and the draft has the choices.
+    pub(super) fn choose_sites(&self, draft: &mut Draft) -> Result<Vec<Site>, Unknown> {
+        let (mut sites, reason) = if !self.source.compose.public.is_empty() {
+            (self.requested_sites()?, "as requested")
+        } else if let Some(sites) = self.running_sites() {
+            (sites, "as before")
+        } else if let Some(sites) = &self.template.sites {
+            (sites.clone(), "as in the template")
+        } else {
+            (Vec::from_iter(self.guess_site(draft)), "by its ports")
+        };
+        sites.retain(|site| self.running().any(|one| one.name == site.service));
+        let paths = self.template.sites.iter().flatten().filter(|site| {
+            let parent = site.parent.as_ref();
+            parent.is_some_and(|(parent, _)| sites.iter().any(|one| one.service == *parent))
+                && self.running().any(|one| one.name == site.service)
+                && !sites.contains(site)
+        });
+        sites.extend(paths.cloned().collect::<Vec<_>>());
+        sites.sort_by_key(|site| site.parent.is_some());
+        for service in self.running() {
+            for site in sites.iter_mut().filter(|site| site.service == service.name) {
+                site.port = site.port.or_else(|| self.likely_port(service));
+                let at = site
+                    .parent
+                    .as_ref()
+                    .map_or_else(String::new, |(parent, path)| {
+                        format!(" at {path} of `{parent}`")
+                    });
+                draft.explain(
+                    &service.cause,
+                    format!("`{}` is public{at}, {reason}", service.name),
+                );
+            }
+        }
+        if sites.is_empty() && draft.settings.site_choices.is_empty() && reason != "as requested" {
+            draft.notice("no service is public, so the application has no address: `--public SERVICE:PORT` gives it one");
+        }
+        Ok(sites)
+    }
+
+    fn requested_sites(&self) -> Result<Vec<Site>, Unknown> {
+        let requested = self.source.compose.public.iter().filter(|one| *one != NONE);
+        let sites = requested.map(|text| {
+            let (name, port) = text.split_once(':').map_or((&**text, None), |(name, port)| (name, Some(port.parse().ok())));
+            let service = self.running().find(|one| one.name == name || one.label() == name);
+            let service = service.filter(|_| !matches!(port, Some(None | Some(0)))).ok_or_else(|| {
+                let names: Vec<&str> = self.running().map(|one| &*one.name).collect();
+                Unknown(format!("`--public {text}` is not SERVICE, SERVICE:PORT or {NONE}; the services are {}", names.join(", ")))
+            })?;
+            Ok(site(service, port.flatten()))
+        });
+        sites.collect()
+    }
+
+    /// The sites of the running application, which keep their hostnames; none if it has none of the file's.
+    fn running_sites(&self) -> Option<Vec<Site>> {
+        let types = &self.source.compose.existing?.types;
+        let sites = self.running().filter_map(|service| {
+            let running = types.get(&service.label())?;
+            let ports = self.known_ports(service);
+            // The first translation had no `--public`, so the file must still say so.
+            let is_offered = self.running().count() == 1
+                || self.is_proxied(service)
+                || self.publishes(service, |_| true);
+            let is_public = running.is_public.unwrap_or_else(|| {
+                self.publishes(service, |port| !port.is_local) || self.is_proxied(service)
+            });
+            let port = running.port.filter(|port| {
+                ports.is_empty() || ports.contains(port) || !self.publishes(service, |_| true)
+            });
+            (is_public && (is_offered || !self.is_shared)).then(|| site(service, port))
+        });
+        let sites: Vec<Site> = sites.collect();
+        let has_site = types.values().any(|one| one.is_public != Some(false));
+        (!sites.is_empty() || !types.is_empty() && !has_site).then_some(sites)
+    }
+
+    /// The services that are not databases, tools or one-shot services.
+    fn possible_sites(&self) -> Vec<&Service> {
+        let is_application = |service: &&Service| {
+            let product = service.product(&self.scope);
+            Database::plugin_of(&product).is_none()
+                && TOOLS.split_whitespace().all(|tool| tool != product)
+                && self
+                    .running()
+                    .all(|other| other.condition_for(&service.name) != Some(COMPLETED))
+        };
+        let mut all: Vec<&Service> = self.running().filter(is_application).collect();
+        if all.is_empty() && self.running().count() == 1 {
+            all.extend(self.running().filter(|one| self.publishes(one, |_| true)));
+        }
+        all
+    }
+
+    /// The one service that a file without a catalog's conventions means as its site.
+    fn guess_site(&self, draft: &mut Draft) -> Option<Site> {
+        let all = self.possible_sites();
+        let has_dependency = |one: &Service| {
+            self.running()
+                .any(|other| one.condition_for(&other.name).is_some())
+        };
+        let is_front = |one: &Service| {
+            self.is_proxied(one)
+                || self.publishes(one, |port| {
+                    matches!(port.published, Some(80 | 443)) && !port.is_local
+                })
+        };
+        let evidence: [&dyn Fn(&Service) -> bool; 4] = [
+            &is_front,
+            &|one| self.publishes(one, |port| port.published.is_some() && !port.is_local),
+            &|one| self.publishes(one, |port| port.published.is_some() || has_dependency(one)),
+            &|one| {
+                all.len() == 1
+                    && (one.ports("ports", &self.scope).is_empty() || self.publishes(one, |_| true))
+            },
+        ];
+        let mut matches = evidence
+            .iter()
+            .map(|has| Vec::from_iter(all.iter().copied().filter(|one| has(one))));
+        let mut candidates = matches.find(|some| !some.is_empty()).unwrap_or_default();
+        let is_needed = |one: &Service| {
+            candidates
+                .iter()
+                .any(|other| other.condition_for(&one.name).is_some())
+        };
+        let tops: Vec<&Service> = candidates
+            .iter()
+            .copied()
+            .filter(|one| !is_needed(one))
+            .collect();
+        // A search server may publish its port, while the site that needs it is behind a proxy.
+        let is_backend = |one: &Service| {
+            let mut users = all
+                .iter()
+                .filter(|other| other.condition_for(&one.name).is_some());
+            !is_front(one) && users.any(|user| !self.known_ports(user).is_empty())
+        };
+        match tops[..] {
+            [only] if is_backend(only) => candidates.clear(),
+            [only] => return Some(site(only, None)),
+            _ => {}
+        }
+        let is_running = self
+            .source
+            .compose
+            .existing
+            .is_some_and(|one| !one.types.is_empty());
+        let choices = if candidates.is_empty() {
+            &all
+        } else {
+            &candidates
+        };
+        if let [first, _, ..] = choices[..]
+            && !is_running
+        {
+            draft.settings.site_choices = choices.iter().map(|one| one.name.clone()).collect();
+            let names = draft.settings.site_choices.join(", ");
+            draft.warn(format!(
+                "{}: the file does not say which service is the site: {names}",
+                first.cause
+            ));
+        }
+        None
+    }
+
+    /// True if a service publishes such a port for HTTP.
+    fn publishes(&self, service: &Service, is_such: impl Fn(&Port) -> bool) -> bool {
+        let ports = service.ports("ports", &self.scope);
+        ports
+            .iter()
+            .any(|port| is_http_port(port.target) && is_such(port))
+    }
+
+    /// True if labels or variables tell a proxy to send requests to a service.
+    fn is_proxied(&self, service: &Service) -> bool {
+        let labels = service.pairs(&["labels"]);
+        labels
+            .iter()
+            .any(|(name, _)| name.starts_with("traefik.http.routers") || name.starts_with("caddy"))
+            || service.environment.contains_key("VIRTUAL_HOST")
+    }
+
+    /// The ports that the file names for a service, the most likely one for HTTP first.
+    fn known_ports(&self, service: &Service) -> Vec<u16> {
+        let number = |template: &String| -> Option<u16> {
+            self.scope
+                .fill(template)
+                .text
+                .parse::<u16>()
+                .ok()
+                .filter(|port| *port != 0)
+        };
+        let labels = service.pairs(&["labels"]).into_iter();
+        let proxied = labels.filter(|(name, _)| name.ends_with("loadbalancer.server.port"));
+        let sites = self
+            .template
+            .sites
+            .iter()
+            .flatten()
+            .filter(|site| site.service == service.name);
+        let mut ports: Vec<u16> = sites.filter_map(|site| site.port).collect();
+        ports.extend(proxied.filter_map(|(_, port)| number(&port?)));
+        ports.extend(service.environment.get("VIRTUAL_PORT").and_then(number));
+        for key in ["ports", "expose"] {
+            let mut declared: Vec<u16> = service
+                .ports(key, &self.scope)
+                .iter()
+                .map(|port| port.target)
+                .collect();
+            declared.sort_by_key(|port| *port != 80);
+            ports.extend(declared.into_iter().filter(|port| is_http_port(*port)));
+        }
+        ports
+    }
+
+    fn likely_port(&self, service: &Service) -> Option<u16> {
+        let variable = service.environment.get("PORT");
+        let variable = variable.and_then(|template| self.scope.fill(template).text.parse().ok());
+        let first = self.known_ports(service).first().copied();
+        first.or_else(|| variable.filter(|port| *port != 0 && is_http_port(*port)))
+    }
+}
+
+fn site(service: &Service, port: Option<u16>) -> Site {
+    Site {
+        service: service.name.clone(),
+        port,
+        parent: None,
+    }
+}

@@ -1,0 +1,339 @@
+//! `Dockerfile`s that begin with the official image of a language. They are translated, and run on the system of the
+//! nodes. Others are built as images (`image`).
+
+mod command;
+mod copy;
+mod file;
+mod layout;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use common::application::image::absolute_path;
+use common::launch::quoted;
+use common::manifest::runtime;
+
+use crate::Source;
+use crate::languages::version::significant_part;
+use crate::pattern::{capture, pattern};
+use crate::plan::draft::write::with_exec;
+use crate::plan::draft::{Draft, Language, Process, Program};
+
+pub(crate) use command::with_port;
+use command::{shell, translate_run};
+use file::{Instruction, expand, read, variables};
+use layout::Layout;
+
+pub(crate) const FILE: &str = "Dockerfile";
+/// Official images, each with its runtime and how many numbers of a version matter.
+const IMAGES: [(&str, &str, usize); 9] = [
+    ("python", runtime::PYTHON, 2),
+    ("node", runtime::NODE, 1),
+    ("ruby", runtime::RUBY, 2),
+    ("php", runtime::PHP, 2),
+    ("golang", runtime::GO, 2),
+    ("openjdk", runtime::JAVA, 1),
+    ("eclipse-temurin", runtime::JAVA, 1),
+    ("amazoncorretto", runtime::JAVA, 1),
+    ("composer", runtime::PHP, 2),
+];
+/// The port for an application that does not name one.
+pub(crate) const DEFAULT_PORT: &str = "80";
+/// Creates the virtual environment for Python packages.
+const ENVIRONMENT: &str = "python -m venv .venv";
+
+/// Adds the content of a `Dockerfile`. Returns false if there is none, or if it cannot be carried over, which is
+/// reported.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let Some(text) = source.text(FILE) else {
+        return false;
+    };
+    let instructions = read(&text);
+    let mut known = BTreeMap::new();
+    let before = instructions.iter().take_while(|one| one.name != "FROM");
+    for argument in before.filter(|one| one.name == "ARG") {
+        known.extend(variables(&argument.rest));
+    }
+    let bases = instructions.iter().filter(|one| one.name == "FROM");
+    let bases: Vec<&Instruction> = bases.collect();
+    let language = match bases.as_slice() {
+        [base] => language(&expand(&base.rest, &known), base.line),
+        _ => None,
+    };
+    let program = last(&instructions);
+    let (Some(language), Some(program)) = (language, program) else {
+        let line = bases.last().map_or(1, |base| base.line);
+        draft.notice(format!(
+            "{FILE}:{line} is not carried over: it must begin with the official image of a language and end with a command; the project's other files are used instead"
+        ));
+        return false;
+    };
+    let mut layout = Layout::of(&instructions, draft);
+    known.insert("HOME".to_owned(), layout.sandbox_root.clone());
+    known.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
+    draft.language = Some(language);
+    draft.is_translated = true;
+    for instruction in &instructions {
+        translate(instruction, &mut layout, &mut known, source, draft);
+    }
+    let exposed = instructions.iter().rev().find(|one| one.name == "EXPOSE");
+    let port = exposed.and_then(|one| one.rest.split('/').next());
+    let port = port.map(|port| expand(port, &known));
+    let (text, has_port) = with_port(
+        &layout.rewrite_paths(&program.rest),
+        port.as_deref().unwrap_or(DEFAULT_PORT),
+    );
+    let reason = format!("{FILE}:{}", program.line);
+    let fixed = port
+        .as_deref()
+        .unwrap_or(DEFAULT_PORT)
+        .trim()
+        .parse::<u16>()
+        .ok()
+        .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
+    if !has_port && fixed.is_none() && !source.is_planned() {
+        draft.notice(format!(
+            "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
+        ));
+    }
+    let text = match layout.working_dir() {
+        Some(location) => format!("cd {} && {}", quoted(&location), with_exec(&text)),
+        None => text,
+    };
+    draft.serve(Program::Shell(text), &reason);
+    if let Some((port, process)) = fixed.zip(draft.processes.last_mut()) {
+        process.keys.insert("port", port.into());
+    }
+    true
+}
+
+/// True if the file can be carried over completely, and runs a server for production.
+pub(crate) fn is_portable(source: &Source<'_>) -> bool {
+    let mut draft = Draft::new("");
+    let is_outside = |process: &Process| matches!(&process.program, Program::Shell(command) if command.starts_with('/'));
+    add(source, &mut draft)
+        && draft.is_translated
+        && !draft.processes.iter().any(is_outside)
+        && !is_for_development(source)
+}
+
+/// The path of the file to build as an image: the one that another platform's file names, or else the usual one.
+pub(crate) fn built_file(source: &Source<'_>) -> String {
+    let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
+    let texts = ["fly.toml", "render.yaml", "railway.json"]
+        .into_iter()
+        .filter_map(|file| source.text(file));
+    // With another context, the file is that of a part of the project.
+    let mut texts = texts.filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text));
+    let named = texts.find_map(|text| capture(key, &text).map(str::to_owned));
+    named
+        .filter(|path| source.has_current_plan() && source.has(path))
+        .unwrap_or_else(|| FILE.to_owned())
+}
+
+/// The text of that file; empty if there is none.
+pub(crate) fn built_text(source: &Source<'_>) -> String {
+    source.text(&built_file(source)).unwrap_or_default()
+}
+
+/// True if the file's command is a server for development.
+pub(crate) fn is_for_development(source: &Source<'_>) -> bool {
+    let instructions = read(&built_text(source));
+    let stage = instructions.rsplit(|one| one.name == "FROM").next();
+    let servers = pattern!(
+        r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b"
+    );
+    stage
+        .and_then(last)
+        .is_some_and(|command| servers.is_match(&command.rest))
+}
+
+/// The directory in which the image's command starts; none if the file does not say.
+pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
+    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, String>::new());
+    let mut stage = String::new();
+    for instruction in read(&built_text(source)) {
+        let rest = expand(&instruction.rest, &known);
+        match instruction.name.as_str() {
+            "ARG" | "ENV" => known.extend(variables(&rest)),
+            "FROM" => stage = begin_stage(&rest, &mut stages),
+            "WORKDIR" => {
+                let directory = stages.entry(stage.clone()).or_default();
+                let changed = Path::new("/")
+                    .join(&directory)
+                    .join(rest.trim().trim_matches('"'));
+                *directory = changed.display().to_string();
+            }
+            _ => {}
+        }
+    }
+    absolute_path(stages.get(&stage)?)
+}
+
+/// The values of the variables that the image's last stage sets.
+pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
+    let instructions = read(&built_text(source));
+    let stage = instructions
+        .rsplit(|instruction| instruction.name == "FROM")
+        .next()
+        .unwrap_or_default();
+    let settings = stage.iter().filter(|instruction| instruction.name == "ENV");
+    settings
+        .flat_map(|instruction| variables(&instruction.rest))
+        .map(|(_, value)| value)
+        .collect()
+}
+
+/// Gives the stage of a `FROM` the value of the stage that it starts from, and returns its name.
+fn begin_stage<T: Clone + Default>(from: &str, stages: &mut BTreeMap<String, T>) -> String {
+    let from = from.to_ascii_lowercase();
+    let mut words = from
+        .split_whitespace()
+        .filter(|word| !word.starts_with("--"));
+    let inherited = words.next().and_then(|base| stages.get(base)).cloned();
+    let stage = words.nth(1).unwrap_or_default().to_owned();
+    stages.insert(stage.clone(), inherited.unwrap_or_default());
+    stage
+}
+
+/// Adds only the command of the last stage, for a project that is built from its language's files.
+pub(crate) fn add_command(source: &Source<'_>, draft: &mut Draft) {
+    let instructions = read(&source.text(FILE).unwrap_or_default());
+    let stage = instructions.rsplit(|one| one.name == "FROM").next();
+    if let Some(command) = stage.and_then(last) {
+        let program = command.rest.split_whitespace().next().unwrap_or_default();
+        if program.starts_with('/')
+            && !["/bin/", "/usr/bin/", "/app/"]
+                .iter()
+                .any(|known| program.starts_with(known))
+        {
+            draft.refuse(format!(
+                "{FILE}:{}: `{program}` exists only in the image: write a Procfile with a line such as `web: COMMAND`",
+                command.line
+            ));
+        }
+        let port = instructions
+            .iter()
+            .rfind(|one| one.name == "EXPOSE")
+            .and_then(|one| one.rest.split('/').next());
+        let (text, _) = with_port(&command.rest, port.unwrap_or(DEFAULT_PORT));
+        draft.serve(Program::Shell(text), &format!("{FILE}:{}", command.line));
+    }
+}
+
+/// Carries over an instruction, or reports why not.
+fn translate(
+    instruction: &Instruction,
+    layout: &mut Layout,
+    known: &mut BTreeMap<String, String>,
+    source: &Source<'_>,
+    draft: &mut Draft,
+) {
+    let Instruction { name, rest, .. } = instruction;
+    let reason = format!("{FILE}:{}", instruction.line);
+    match name.as_str() {
+        _ if instruction.has_here_document => {
+            draft.is_translated = false;
+            draft.notice(format!(
+                "{reason} has a here-document, which only the build of an image can use"
+            ));
+        }
+        "ARG" | "ENV" => {
+            for (variable, value) in variables(rest) {
+                let value = layout.rewrite_paths(&expand(&value, known));
+                if name == "ENV" {
+                    draft.set(&variable, value.clone());
+                }
+                known.insert(variable, value);
+            }
+        }
+        "WORKDIR" => layout.change_dir(&expand(rest, known)),
+        "RUN" => {
+            let is_python = draft
+                .language
+                .as_ref()
+                .is_some_and(|one| one.plugin == runtime::PYTHON);
+            let has_environment = draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
+            let text = layout.rewrite_paths(&shell(rest));
+            if is_python && !has_environment && text.contains("pip") {
+                draft.prepare(ENVIRONMENT, &reason);
+            }
+            let (command, is_complete) = translate_run(&text);
+            if !is_complete {
+                draft.is_translated = false;
+                draft.notice(format!(
+                    "{reason} changes the system (`{}`), but programs use the system of the nodes: install it there",
+                    rest.chars().take(80).collect::<String>()
+                ));
+            }
+            if let Some(command) = command {
+                draft.prepare(layout.in_working_dir(&command), &reason);
+            }
+        }
+        "COPY" | "ADD" => copy::add(rest, layout, source, draft, &reason),
+        "VOLUME" => {
+            draft.is_translated = false;
+            draft.notice(format!( "{reason}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
+        }
+        "HEALTHCHECK" => draft.notice(format!(
+            "{reason}: write `health: {{path: …}}` in the manifest"
+        )),
+        _ => {}
+    }
+}
+
+fn language(image: &str, line: usize) -> Option<Language> {
+    let mut words = image.split_whitespace();
+    let image = words.find(|word| !word.starts_with("--"))?;
+    let image = image.split('@').next()?;
+    let (name, tag) = image.split_once(':').unwrap_or((image, ""));
+    let name = name.strip_prefix("docker.io/").unwrap_or(name);
+    let name = name.strip_prefix("library/").unwrap_or(name);
+    let (_, plugin, numbers) = IMAGES.iter().find(|(official, _, _)| *official == name)?;
+    // `alpine3.18` is the system's version, not the language's.
+    let is_version = tag.starts_with(|first: char| first.is_ascii_digit());
+    let version = significant_part(tag, *numbers).filter(|_| is_version);
+    let version = version.unwrap_or_else(|| runtime::LATEST.to_owned());
+    Some(Language::new(plugin, version, &format!("{FILE}:{line}")))
+}
+
+/// The command: the entry point, followed by its default arguments.
+fn last(instructions: &[Instruction]) -> Option<Instruction> {
+    let find = |name: &str| instructions.iter().rev().find(|one| one.name == name);
+    let (entry, command) = (find("ENTRYPOINT"), find("CMD"));
+    let words = [entry, command].into_iter().flatten();
+    let text: Vec<String> = words.map(|one| shell(&one.rest)).collect();
+    let origin = command.or(entry)?;
+    Some(Instruction {
+        rest: text.join(" "),
+        ..origin.clone()
+    })
+}
+
+/// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.
+pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
+    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, Vec<String>>::new());
+    let mut stage = String::new();
+    for instruction in read(text) {
+        let rest = expand(&instruction.rest, &known);
+        match instruction.name.as_str() {
+            "ARG" | "ENV" => known.extend(variables(&rest)),
+            "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
+            "FROM" => stage = begin_stage(&rest, &mut stages),
+            "VOLUME" => {
+                let paths = rest
+                    .split([' ', '\t', ',', '[', ']', '"', '\''])
+                    .filter_map(absolute_path);
+                stages
+                    .entry(stage.clone())
+                    .or_default()
+                    .extend(paths.filter(|path| !common::application::image::is_disposable(path)));
+            }
+            _ => {}
+        }
+    }
+    let mut paths = stages.remove(&stage).unwrap_or_default();
+    paths.sort();
+    paths.dedup();
+    paths
+}

@@ -1,0 +1,55 @@
+//! Elixir: compiles with Mix, and runs Phoenix or the project's own application.
+
+use crate::languages::frameworks::SECRET_LENGTH;
+use crate::languages::version::{declared, toolchain};
+use crate::pattern::{capture, pattern};
+use crate::plan::draft::{Draft, Program};
+use crate::{Source, needs};
+
+const FILE: &str = "mix.exs";
+
+/// Adds an Elixir project; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let Some(text) = source.text(FILE) else {
+        return false;
+    };
+    let range = capture(pattern!(r#"\belixir: *"([^"]+)""#), &text)
+        .map(|range| (range.replace(" or ", " || ").replace(" and ", " "), FILE));
+    if !toolchain::add(
+        source,
+        draft,
+        "elixir",
+        (declared::first(source, "elixir", &[]).or(range), FILE),
+    ) {
+        draft.require("mix", "apt install elixir erlang-dev", FILE);
+    }
+    draft.set("MIX_ENV", "prod");
+    if source.has("mix.lock") {
+        draft.prepare(
+            "mix local.hex --force && mix local.rebar --force && mix deps.get --only prod",
+            "mix.lock",
+        );
+    }
+    draft.prepare("mix compile", FILE);
+    if text.contains("\"assets.deploy\"") {
+        draft.prepare("mix assets.deploy", FILE);
+    }
+    let task = if text.contains("{:phoenix,") {
+        if let Some(existing) = source.existing
+            && source.has_current_plan()
+        {
+            needs::generate(existing, ("SECRET_KEY_BASE", SECRET_LENGTH), FILE, draft);
+            draft.set("PHX_HOST", "${{app.hostname}}");
+        } else {
+            draft.notice("Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`");
+        }
+        "phx.server"
+    } else {
+        "run --no-halt"
+    };
+    draft.serve(
+        Program::Shell(format!("mix {task} --no-compile --no-deps-check")),
+        FILE,
+    );
+    true
+}

@@ -1,0 +1,162 @@
+//! Frameworks, and the tools and libraries that come with them, as data. `table` has an entry for each.
+//!
+//! All entries whose signs a project shows apply. Of those that say what runs, or how to migrate, the first counts.
+
+mod table;
+
+use common::manifest::runtime;
+
+use crate::Source;
+use crate::languages::dependencies::Dependencies;
+use crate::pattern::compile;
+
+pub(crate) use table::{ASGI, WSGI};
+
+/// The application's public URL.
+pub(crate) const URL: &str = "${{app.url}}";
+/// The characters of a generated secret. They are hexadecimal, so that is 256 bits.
+pub(crate) const SECRET_LENGTH: usize = 64;
+
+/// A framework, or a tool.
+#[derive(Debug)]
+pub(crate) struct Framework {
+    pub(crate) name: &'static str,
+    /// Its signs. A project must show all of these.
+    signs: &'static [Sign],
+    /// Its result for production, unless the project has its own command.
+    pub(crate) output: Option<Output>,
+    /// The beginnings of commands that run it for development.
+    development: &'static [&'static str],
+    /// The beginning of a script `start` that its server replaces.
+    pub(crate) replaces: Option<&'static str>,
+    /// A command that comes before the project's build.
+    pub(crate) setup: Option<&'static str>,
+    /// A command that comes after it.
+    pub(crate) finish: Option<&'static str>,
+    /// The variables that it reads itself, such as those for hosts and proxies.
+    pub(crate) variables: &'static [(&'static str, &'static str)],
+    /// The secrets that it reads itself, and their lengths.
+    pub(crate) secrets: &'static [(&'static str, usize)],
+    /// The directories in which it stores files.
+    pub(crate) keep: &'static [&'static str],
+    pub(crate) migration: Option<Migration>,
+}
+
+/// Something that identifies a framework.
+#[derive(Debug)]
+enum Sign {
+    /// One of these packages, with `|` between them.
+    Package(&'static str),
+    /// A file whose path matches.
+    Path(&'static str),
+    /// No file whose path matches.
+    NoPath(&'static str),
+    /// A file whose path and text match.
+    Text(&'static str, &'static str),
+    /// No such file.
+    NoText(&'static str, &'static str),
+    /// The application has the current plan. Such an entry would change the build of an older one.
+    Current,
+}
+
+/// The result of a build.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Output {
+    /// A server with this command, in which `{file}` is the file that identified it.
+    Server(&'static str),
+    /// A single page in the first directory. The second has the files whose names change with their content.
+    SinglePage(&'static str, &'static str),
+    /// A page for each path: the same two directories, and the command if there is no script for it.
+    Pages(&'static str, &'static str, &'static str),
+}
+
+/// The way in which a database gets its tables.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Migration {
+    /// The command, in which `{file}` is the file that identified it.
+    pub(crate) command: &'static str,
+    /// A pattern for the project's own commands that do the same.
+    pub(crate) same: &'static str,
+}
+
+/// A framework of a project.
+#[derive(Debug)]
+pub(crate) struct Used {
+    pub(crate) framework: &'static Framework,
+    /// The first file that a sign has matched, or else the one that lists its package.
+    pub(crate) file: String,
+}
+
+impl Used {
+    /// Fills in a command of its entry.
+    pub(crate) fn command(&self, template: &str) -> String {
+        template.replace("{file}", &common::launch::quoted(&self.file))
+    }
+}
+
+/// The frameworks of a project in a language.
+pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -> Vec<Used> {
+    let table = match plugin {
+        runtime::NODE => table::NODE,
+        runtime::PYTHON => table::PYTHON,
+        runtime::RUBY => table::RUBY,
+        runtime::PHP => table::PHP,
+        _ => &[],
+    };
+    let path_with = |path: &str, text: Option<&str>| {
+        let (path, text) = (compile(path), text.map(compile));
+        let has_text = |file: &&String| {
+            text.as_ref()
+                .is_none_or(|text| text.is_match(&source.text(file).unwrap_or_default()))
+        };
+        let matching = source
+            .paths
+            .iter()
+            .filter(|file| path.is_match(file))
+            .filter(has_text);
+        matching.min_by_key(|file| file.matches('/').count())
+    };
+    let used = table.iter().filter_map(|framework| {
+        let (mut listed, mut matched) = (None, None);
+        for sign in framework.signs {
+            match sign {
+                Sign::Package(names) => listed = Some(&packages.get(names)?.file),
+                Sign::Path(path) => matched = matched.or(Some(path_with(path, None)?)),
+                Sign::Text(path, text) => matched = matched.or(Some(path_with(path, Some(text))?)),
+                Sign::Current => source.has_current_plan().then_some(())?,
+                Sign::NoPath(path) => path_with(path, None).is_none().then_some(())?,
+                Sign::NoText(path, text) => path_with(path, Some(text)).is_none().then_some(())?,
+            }
+        }
+        let file = matched.or(listed)?.clone();
+        Some(Used { framework, file })
+    });
+    used.collect()
+}
+
+/// The command and the file of the first framework that has a server.
+pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
+    // An entry for a framework's site replaces the one for its server.
+    let has_site = |name| {
+        used.iter().any(|used| {
+            used.framework.name == name
+                && matches!(used.framework.output, Some(Output::Pages(..)))
+                && used.framework.replaces.is_some()
+        })
+    };
+    used.iter().find_map(|one| match one.framework.output? {
+        Output::Server(_) if has_site(one.framework.name) => None,
+        Output::Server(command) => Some((one.command(command), one.file.as_str())),
+        Output::SinglePage(..) | Output::Pages(..) => None,
+    })
+}
+
+/// True for a command that is only for development.
+pub(crate) fn is_for_development(command: &str) -> bool {
+    let command = command.trim_start().trim_start_matches("npx ");
+    let all = table::NODE.iter().flat_map(|one| one.development);
+    // `vite-node` is not `vite`.
+    all.chain(&["hugo"])
+        .filter_map(|tool| command.strip_prefix(tool))
+        .any(|rest| rest.is_empty() || rest.starts_with(' '))
+}

@@ -1,0 +1,501 @@
+//! Node.js: `package.json` determines what is installed, built and started.
+
+mod packages;
+mod result;
+mod version;
+
+use std::collections::BTreeSet;
+
+use common::launch::quoted;
+use common::manifest::runtime;
+use serde_json::Value;
+
+pub(crate) use self::packages::PackageManager;
+use self::version::VERSION;
+use crate::Source;
+use crate::languages::dependencies::Dependencies;
+use crate::languages::frameworks::{self, Output, Used};
+use crate::languages::members;
+use crate::pattern::{capture, pattern};
+use crate::plan::draft::{Draft, Program};
+use crate::platforms::netlify;
+
+pub(crate) const FILE: &str = "package.json";
+/// The scripts that start the application if there is no `start`.
+const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
+/// Programs that need development dependencies of other names, such as their package or types.
+const NEED_DEV_PACKAGES: [&str; 8] = [
+    "tsc",
+    "ts-node",
+    "nest",
+    "babel-node",
+    "babel",
+    "sequelize",
+    "run-s",
+    "run-p",
+];
+
+/// The most subdirectories whose JavaScript is built for another language's project.
+const NESTED_MAX: usize = 2;
+
+/// Adds a Node.js project; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let package = match package(source) {
+        Some(Ok(package)) => package,
+        Some(Err(reason)) => {
+            draft.refuse(reason);
+            return true;
+        }
+        None => return add_program(source, draft),
+    };
+    let manager = add_runtime(source, draft, &package);
+    let used = frameworks_of(source);
+    add_own_build(source, draft, (&package, &used), &manager);
+    if draft.has_no_processes() {
+        let has_scripts = ["start", "build"]
+            .iter()
+            .all(|name| script(&package, name).is_some());
+        if source.has_current_plan() && source.has("nx.json") && !has_scripts {
+            draft.refuse(format!("nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as `nx build web` and the command that runs its result"));
+        }
+        add_start(source, draft, &package, &used);
+    }
+    add_cleanup(source, draft, (&package, &used), &manager);
+    true
+}
+
+/// Adds Node.js, and the installation of the project's packages.
+pub(crate) fn add_runtime(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    package: &Value,
+) -> PackageManager {
+    draft.language = Some(version::language(source, draft, package));
+    draft.set("NODE_ENV", "production");
+    if source.is_planned() {
+        // Its notice would be the last output of every command that fails.
+        draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
+    }
+    add_install(source, draft, package)
+}
+
+/// The frameworks that decide how a project is built and started.
+pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<Used> {
+    let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
+    // An application from before plans keeps its command, and its packages.
+    used.retain(|one| {
+        source.is_planned()
+            || ["Next.js", "Nuxt", "SvelteKit"].contains(&one.framework.name)
+            || matches!(
+                one.framework.output,
+                Some(Output::SinglePage(..) | Output::Pages(..))
+            )
+    });
+    used
+}
+
+/// Adds the type that gets the requests, if a file shows its program.
+pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Used]) {
+    let is_for_production = |name: &&str| {
+        script(package, name).is_some_and(|command| !frameworks::is_for_development(command))
+    };
+    let program = package.get("bin").and_then(|bin| {
+        bin.as_str()
+            .or_else(|| bin.as_object()?.values().next()?.as_str())
+    });
+    let entry = package.get("main").and_then(Value::as_str).into_iter();
+    let entry = entry
+        .chain(["server.js", "index.js", "app.js"])
+        .chain(program);
+    let entry = entry
+        .map(|path| path.trim_start_matches("./"))
+        .find(|path| source.has(path));
+    let start = script(package, "start").unwrap_or_default().trim();
+    // `nest start` compiles the project again at each start.
+    let compiles = start.starts_with("nest start") && script(package, "build").is_some();
+    let server = frameworks::server(used).map(|(command, _)| command);
+    let is_replaced = source.is_planned()
+        && used
+            .iter()
+            .filter_map(|one| one.framework.replaces)
+            .any(|own| start.starts_with(own));
+    // After a crash, nodemon waits for a file to change.
+    let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start)
+        .filter(|_| source.is_planned() && !is_replaced);
+    if compiles && is_for_production(&"start:prod") {
+        serve(draft, "npm run start:prod");
+    } else if let Some(path) = watched {
+        draft.serve(Program::Shell(format!("node {path}")), FILE);
+    } else if !is_replaced && is_for_production(&"start") {
+        serve(draft, "npm start");
+    } else if let Some(command) = server {
+        draft.serve(Program::Shell(command), FILE);
+    } else if is_result_unknown(source, package, used) {
+        result::serve(draft);
+    } else if let Some(site) = built_site(source, package, used) {
+        add_site(source, draft, &site);
+    } else if let Some(path) = entry {
+        draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
+    } else if let Some(name) = STARTS.into_iter().find(is_for_production)
+        && netlify::publish_dir(source).is_none()
+    {
+        serve(draft, &format!("npm run {name}"));
+    } else if source.has_current_plan()
+        && script(package, "build").is_some()
+        && netlify::publish_dir(source).is_none()
+        && crate::application_directories(source).is_empty()
+        && !source.has(crate::containers::docker::FILE)
+    {
+        result::serve(draft);
+    }
+}
+
+/// True if the build may make a server as well as a site. Vite needs a page to make a site from.
+fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[Used]) -> bool {
+    let has_page = source
+        .paths
+        .iter()
+        .any(|path| path.ends_with(".html") && !path.starts_with("public/"));
+    let first = used.iter().find(|used| used.framework.output.is_some());
+    let is_unknown = first.is_some_and(|used| {
+        used.framework.name == "Vite" && !has_page
+            || used.framework.name == "Angular"
+                && package.pointer("/dependencies/@angular~1ssr").is_some()
+    });
+    is_unknown
+        && source.has_current_plan()
+        && script(package, "build").is_some()
+        && netlify::publish_dir(source).is_none()
+}
+
+/// Serves requests with a script.
+fn serve(draft: &mut Draft, command: &str) {
+    draft.serve(Program::Shell(draft.with_package_manager(command)), FILE);
+}
+
+/// Removes the packages that only the build needs, and adds the package manager if the application calls it.
+fn add_cleanup(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    (package, used): (&Value, &[Used]),
+    manager: &PackageManager,
+) {
+    let commands = draft
+        .processes
+        .iter()
+        .filter_map(|process| match &process.program {
+            Program::Shell(command) => Some(command.as_str()),
+            Program::Image(_) | Program::Files(_) | Program::Pages(_) => None,
+        });
+    let commands: Vec<&str> = commands
+        .chain(draft.release.iter().map(|command| command.text.as_str()))
+        .collect();
+    if commands.is_empty() {
+        if !draft.has_no_processes() {
+            draft.arrange("rm -rf node_modules", FILE);
+        }
+        return;
+    }
+    // `pm run` needs the tools of these scripts too.
+    let scripts = package
+        .get("scripts")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let for_database = scripts
+        .map(String::as_str)
+        .filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
+    let called = script_words(package, commands.into_iter().chain(for_database).collect());
+    let dev_dependencies = package.get("devDependencies").and_then(Value::as_object);
+    let names: Vec<&String> = dev_dependencies
+        .into_iter()
+        .flat_map(|all| all.keys())
+        .collect();
+    // Next.js compiles this file at each start.
+    let are_needed = names
+        .iter()
+        .map(|name| name.as_str())
+        .chain(NEED_DEV_PACKAGES)
+        .any(|name| called.contains(name))
+        || source.has("next.config.ts")
+        || used.iter().any(|one| one.framework.migration.is_some());
+    if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
+        draft.script(prune, FILE, "the packages for development are removed");
+    }
+    if called.contains(manager.name) {
+        add_manager(draft, manager);
+    }
+}
+
+/// Puts the package manager into the package, unless it is installed.
+pub(crate) fn add_manager(draft: &mut Draft, manager: &PackageManager) {
+    if let Some(tool) = manager.npx_package() {
+        let name = manager.name;
+        let link = format!(
+            "mkdir -p node_modules/.bin && ln -sf ../../.{name}/node_modules/.bin/{name} node_modules/.bin"
+        );
+        draft.arrange(
+            format!("npm install --prefix .{name} {tool} && {link}"),
+            FILE,
+        );
+    }
+}
+
+/// The words of these commands, and of the scripts that they may run.
+pub(crate) fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
+    let mut words = BTreeSet::new();
+    while let Some(command) = commands.pop() {
+        for word in command.split(|one: char| one.is_whitespace() || "&;|='\"/".contains(one)) {
+            if words.insert(word.to_owned()) {
+                commands.extend(
+                    ["", "pre", "post"]
+                        .iter()
+                        .filter_map(|before| script(package, &format!("{before}{word}"))),
+                );
+            }
+        }
+    }
+    words
+}
+
+/// A program without packages.
+fn add_program(source: &Source<'_>, draft: &mut Draft) -> bool {
+    const PROGRAM: &str = "server.js";
+    if !source.has(PROGRAM) {
+        return false;
+    }
+    draft.language = Some(VERSION.language(source, draft, None, PROGRAM));
+    draft.serve(Program::Shell(format!("node {PROGRAM}")), PROGRAM);
+    true
+}
+
+/// A site that the build creates.
+struct Site {
+    /// The directory of the site.
+    root: String,
+    /// Its subdirectory for files whose names change with their content.
+    assets: &'static str,
+    /// True for a single page that interprets paths itself.
+    is_spa: bool,
+    /// The command that builds it, if there is no script for that.
+    build: Option<String>,
+}
+
+fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
+    let Site { root, assets, .. } = site;
+    if let Some(build) = &site.build {
+        draft.prepare(draft.with_package_manager(build), FILE);
+    }
+    if source.has_current_plan() && netlify::publish_dir(source).is_none() {
+        result::check_site(root, draft);
+    }
+    if site.is_spa {
+        let rule =
+            format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
+        draft.arrange(rule, FILE);
+    }
+    if !assets.is_empty() {
+        let rule = format!(
+            "[ -e {root}/_headers ] || printf '/{assets}/*\\n  Cache-Control: public, max-age=31536000, immutable\\n' > {root}/_headers"
+        );
+        draft.arrange(rule, FILE);
+    }
+    draft.serve(Program::Files(root.clone()), FILE);
+}
+
+/// Adds the build of a project whose server uses another language.
+pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
+    match package(source) {
+        Some(Ok(package)) if script(&package, "build").is_some() => {
+            version::toolchain(source, draft, &package);
+            let manager = add_install(source, draft, &package);
+            // The build commands of another platform's file may need the other language's packages.
+            let declared = std::mem::take(&mut draft.declared_build);
+            add_own_build(source, draft, (&package, &[]), &manager);
+            draft.declared_build = declared;
+        }
+        Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
+        Some(Ok(_)) | None => {}
+    }
+}
+
+/// Adds the builds in subdirectories such as `frontend`. Their results may be committed, so a failure only warns.
+pub(crate) fn add_nested_assets(source: &Source<'_>, draft: &mut Draft) {
+    let usual = pattern!(
+        r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$"
+    );
+    let has_own = package(source)
+        .and_then(Result::ok)
+        .is_some_and(|own| script(&own, "build").is_some());
+    let files = source
+        .paths
+        .iter()
+        .filter(|path| !has_own && usual.is_match(path) && !path.starts_with("docs/"));
+    let directories = files.filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'));
+    for directory in directories
+        .filter(|directory| !members::is_aside(directory))
+        .take(NESTED_MAX)
+    {
+        let mut own = Draft::new(&draft.name);
+        members::within(source, directory, |source| add_assets(source, &mut own));
+        draft.add_optional_build(directory, own);
+    }
+}
+
+/// Installs the packages of a project that another tool builds.
+pub(crate) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
+    if let Some(Ok(package)) = package(source) {
+        version::toolchain(source, draft, &package);
+        let manager = PackageManager::add(source, draft, &package);
+        draft.prepare(manager.install(false), FILE);
+    }
+}
+
+fn package(source: &Source<'_>) -> Option<Result<Value, String>> {
+    let package = serde_json::from_str(&source.text(FILE)?);
+    Some(
+        package
+            .map_err(|error| format!("{FILE}:{}: this is not valid JSON: {error}", error.line())),
+    )
+}
+
+pub(crate) fn script<'a>(package: &'a Value, name: &str) -> Option<&'a str> {
+    package.get("scripts")?.get(name)?.as_str()
+}
+
+fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> PackageManager {
+    let manager = PackageManager::add(source, draft, package);
+    if script(package, "heroku-prebuild").is_some() {
+        draft.prepare(draft.with_package_manager("npm run heroku-prebuild"), FILE);
+    }
+    let ignored = source.text(".gitignore").unwrap_or_default();
+    if source.is_planned()
+        && (source.has_entries)("node_modules")
+        && !ignored.contains("node_modules")
+    {
+        // They may be for another system.
+        draft.prepare("rm -rf node_modules", "node_modules");
+    }
+    let has_workspaces = package.get("workspaces").is_some() || source.has("pnpm-workspace.yaml");
+    draft.prepare(
+        manager.install(has_workspaces),
+        manager.lock.unwrap_or(FILE),
+    );
+    manager
+}
+
+/// Adds the script `build`, and the commands of frameworks around it.
+pub(crate) fn add_own_build(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    (package, used): (&Value, &[Used]),
+    manager: &PackageManager,
+) {
+    let used = if source.is_planned() { used } else { &[] };
+    for Used { framework, file } in used {
+        match framework
+            .setup
+            .map(|setup| draft.with_package_manager(setup))
+        {
+            // The plan has the name of its entry.
+            Some(setup) if setup.contains(';') => draft.arrange(setup, file),
+            Some(setup) => draft.prepare(setup, file),
+            None => {}
+        }
+    }
+    // These programs refuse to start without the file.
+    let scripts = package
+        .get("scripts")
+        .map(Value::to_string)
+        .unwrap_or_default();
+    if source.is_planned()
+        && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
+    {
+        draft.prepare("touch .env", FILE);
+    }
+    // On Heroku too, one replaces the other.
+    let build = ["heroku-postbuild", "build"];
+    if !draft.build_as_declared()
+        && let Some(name) = build.iter().find(|name| script(package, name).is_some())
+    {
+        draft.prepare(manager.command(&format!("run {name}")), FILE);
+    }
+    for Used { framework, file } in used {
+        if let Some(finish) = framework.finish {
+            draft.arrange(finish, file);
+        }
+    }
+}
+
+/// The site that the build creates, if it creates one.
+fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Site> {
+    let published = netlify::publish_dir(source);
+    let outputs = || used.iter().filter_map(|one| one.framework.output);
+    let spa_tool = outputs().find_map(|output| match output {
+        Output::SinglePage(root, assets) => Some((root, assets)),
+        Output::Server(_) | Output::Pages(..) => None,
+    });
+    let has_program = package
+        .get("main")
+        .and_then(Value::as_str)
+        .is_some_and(|main| source.has(main))
+        || source.has("server.js");
+    // A generator may be there only for the project's documentation.
+    let is_main_tool = |command: &str| {
+        let program = command.split(' ').next().unwrap_or_default();
+        script(package, "build").is_some_and(|build| build.contains(program))
+            || (spa_tool.is_none() && !has_program)
+    };
+    if let Some(Output::Pages(root, assets, build)) =
+        outputs().find(|output| matches!(output, Output::Pages(.., build) if is_main_tool(build)))
+    {
+        // VitePress is often in a directory, which its command names.
+        let scripts = ["build", "docs:build"]
+            .into_iter()
+            .filter_map(|name| script(package, name));
+        let mut named = scripts
+            .filter_map(|command| command.split_once("vitepress build ")?.1.split(' ').next());
+        let directory = named
+            .next()
+            .filter(|name| build.starts_with("vitepress") && !name.starts_with('-'));
+        let directory = directory
+            .map(|name| format!("{}/", name.trim_end_matches('/')))
+            .unwrap_or_default();
+        return Some(Site {
+            root: published.unwrap_or_else(|| format!("{directory}{root}")),
+            assets,
+            is_spa: false,
+            build: script(package, "build")
+                .is_none()
+                .then(|| format!("npx {build} {directory}").trim_end().to_owned()),
+        });
+    }
+    let (root, assets) = spa_tool?;
+    let angular = || angular_root(&source.text("angular.json")?);
+    Some(Site {
+        root: published
+            .or_else(angular)
+            .unwrap_or_else(|| root.to_owned()),
+        assets,
+        is_spa: true,
+        build: None,
+    })
+}
+
+/// Angular's configuration names the output directory of its first project.
+fn angular_root(text: &str) -> Option<String> {
+    let workspace: Value = serde_json::from_str(text).ok()?;
+    let (name, project) = workspace.get("projects")?.as_object()?.iter().next()?;
+    let build = project.get("architect")?.get("build")?;
+    let path = build
+        .get("options")
+        .and_then(|options| options.get("outputPath"));
+    let path = path.and_then(|path| path.as_str().or_else(|| path.get("base")?.as_str()));
+    let path = path.map_or_else(|| format!("dist/{name}"), str::to_owned);
+    let has_server = build.get("builder")?.as_str()?.ends_with(":application");
+    Some(if has_server {
+        format!("{path}/browser")
+    } else {
+        path
+    })
+}

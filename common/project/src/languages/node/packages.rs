@@ -1,0 +1,283 @@
+//! The package manager of a Node.js project: the one that it names, or else the one that wrote its lock file.
+
+use common::toolchain::ANY;
+use serde_json::Value;
+
+use super::FILE;
+use super::version::dev_engine;
+use crate::Source;
+use crate::languages::version::declared::{self, Declared};
+use crate::languages::version::toolchain;
+use crate::pattern::pattern;
+use crate::plan::draft::Draft;
+
+const NPM: &str = "npm";
+const BUN: &str = "bun";
+/// The lock files with their package managers, in the order in which they count.
+const LOCKS: [(&str, &str); 6] = [
+    ("package-lock.json", NPM),
+    ("npm-shrinkwrap.json", NPM),
+    ("yarn.lock", "yarn"),
+    ("pnpm-lock.yaml", "pnpm"),
+    ("bun.lock", BUN),
+    ("bun.lockb", BUN),
+];
+
+/// A package manager.
+pub(crate) struct PackageManager {
+    /// The name of its program.
+    pub(super) name: &'static str,
+    pub(super) lock: Option<&'static str>,
+    /// A version or a range.
+    version: String,
+    /// True if its program is in the `PATH`. Otherwise `npx` fetches it for each command.
+    is_installed: bool,
+    /// True to cope with a lock file that is out of date, or that git ignores.
+    is_tolerant: bool,
+    /// True for a workspace of pnpm.
+    is_workspace: bool,
+}
+
+impl PackageManager {
+    /// Finds the package manager, and adds its toolchain.
+    pub(super) fn add(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Self {
+        let (name, lock, declared) = choose(source, package);
+        let is_workspace = source.has("pnpm-workspace.yaml");
+        let text = lock
+            .filter(|file| *file != "bun.lockb")
+            .and_then(|file| source.text(file));
+        let implied = implied_version(name, text.as_deref(), is_workspace);
+        // Later versions of Yarn would have to change the lock file of the first.
+        let is_classic = name == "yarn" && implied == "1" && lock.is_some();
+        let declared = declared.filter(|(version, _)| {
+            !is_classic || source.toolchains.is_some() && version.starts_with("1.")
+        });
+        // Node.js brings its own npm.
+        let needs_toolchain = name != NPM || declared.is_some();
+        let (version, reason) =
+            declared.unwrap_or_else(|| (implied.to_owned(), lock.unwrap_or(FILE)));
+        let has_toolchain = needs_toolchain
+            && toolchain::add(
+                source,
+                draft,
+                name,
+                (Some((version.clone(), reason)), reason),
+            );
+        if has_toolchain {
+            draft.package_manager = name;
+        }
+        let scripts = package
+            .get("scripts")
+            .map(Value::to_string)
+            .unwrap_or_default();
+        if name != BUN && pattern!(r#"(:"|&& |; )bunx? "#).is_match(&scripts) {
+            toolchain::add(source, draft, BUN, (version_of(source, package, BUN), FILE));
+        }
+        Self {
+            name,
+            lock,
+            version,
+            is_installed: has_toolchain || name == NPM,
+            is_tolerant: source.is_planned(),
+            is_workspace,
+        }
+    }
+
+    /// The first number of its version.
+    fn major(&self) -> Option<char> {
+        self.version.chars().find(char::is_ascii_digit)
+    }
+
+    /// The npm package with its program, unless that is installed.
+    pub(super) fn npx_package(&self) -> Option<String> {
+        let package = match (self.name, self.major()) {
+            ("yarn", Some('2'..)) => "@yarnpkg/cli-dist",
+            (name, _) => name,
+        };
+        (!self.is_installed).then(|| format!("{package}@{}", self.version))
+    }
+
+    /// The command with these arguments.
+    pub(crate) fn command(&self, arguments: &str) -> String {
+        match self.npx_package() {
+            // Yarn's own way of finding packages works only for programs that it starts.
+            Some(package) if package.starts_with("@yarnpkg") => {
+                format!(
+                    "env YARN_NODE_LINKER=node-modules npx --yes --package {package} -- yarn {arguments}"
+                )
+            }
+            Some(package) => format!("npx --yes {package} {arguments}"),
+            None => format!("{} {arguments}", self.name),
+        }
+    }
+
+    /// The arguments that install the versions in the lock file.
+    fn install_arguments(&self) -> &'static str {
+        match (self.name, self.major(), self.is_tolerant) {
+            _ if self.lock.is_none() => "install",
+            ("yarn", Some('2'..), _) => "install --immutable",
+            (NPM, _, false) => "ci",
+            (NPM, _, true) => "install --no-audit",
+            (_, _, false) => "install --frozen-lockfile",
+            ("pnpm", _, true) => "install --no-frozen-lockfile",
+            (_, _, true) => "install",
+        }
+    }
+
+    /// The arguments that remove development dependencies, if it can do that safely.
+    fn prune_arguments(&self) -> Option<&'static str> {
+        match (self.name, self.major()) {
+            (NPM, _) => Some("prune --omit=dev --ignore-scripts"),
+            ("yarn", Some('1')) => {
+                Some("install --frozen-lockfile --production --ignore-scripts --prefer-offline")
+            }
+            ("yarn", Some('4'..)) => Some("workspaces focus --all --production"),
+            // It would remove the packages of the other projects.
+            ("pnpm", _) if !self.is_workspace => Some("prune --prod --config.ignore-scripts=true"),
+            _ => None,
+        }
+    }
+
+    /// Makes npm try again without peer dependencies. Developers install with that option when those conflict.
+    fn with_fallback(&self, arguments: &str) -> String {
+        let command = self.command(arguments);
+        if self.name == NPM && self.is_tolerant {
+            format!("sh -c '{command} || {command} --legacy-peer-deps'")
+        } else {
+            command
+        }
+    }
+
+    /// The command that installs all packages. Build tools are usually development dependencies.
+    pub(super) fn install(&self, has_workspaces: bool) -> String {
+        let command = format!(
+            "env NODE_ENV=development {}",
+            self.with_fallback(self.install_arguments())
+        );
+        match self.lock {
+            // The packages of a workspace are in several directories.
+            Some(lock) if !has_workspaces => {
+                format!("cached node_modules {lock} {FILE} -- {command}")
+            }
+            Some(_) | None => command,
+        }
+    }
+
+    /// The command that removes development dependencies, unless the application says not to, as on Heroku.
+    pub(super) fn prune(&self) -> Option<String> {
+        let command = self.with_fallback(self.prune_arguments()?);
+        Some(format!(
+            "[ \"${{NPM_CONFIG_PRODUCTION:-}}\" = false ] || CI=true {command}"
+        ))
+    }
+}
+
+/// The name of the package manager, its lock file, and its version if the project declares that.
+fn choose(
+    source: &Source<'_>,
+    package: &Value,
+) -> (
+    &'static str,
+    Option<&'static str>,
+    Option<Declared<'static>>,
+) {
+    let locks = || LOCKS.into_iter().filter(|(file, _)| source.has(file));
+    let known = |name: &str| {
+        LOCKS
+            .into_iter()
+            .map(|(_, known)| known)
+            .find(|known| *known == name)
+    };
+    let named = package_manager(package).and_then(|(name, version)| Some((known(name)?, version)));
+    // Lock files of another manager are often left over.
+    let lock = locks().find(|(_, name)| named.is_some_and(|(named, _)| named == *name));
+    if source.toolchains.is_none() {
+        let is_plain = |version: &&str| {
+            version
+                .chars()
+                .all(|character| character.is_ascii_alphanumeric() || ".-".contains(character))
+        };
+        let version = lock
+            .and(named)
+            .and_then(|(_, version)| version)
+            .filter(is_plain);
+        let (file, name) = lock.or_else(|| locks().next()).unzip();
+        return (
+            name.unwrap_or(NPM),
+            file,
+            version.map(|version| (version.to_owned(), FILE)),
+        );
+    }
+    let in_engines = || {
+        ["pnpm", "yarn", BUN]
+            .into_iter()
+            .find(|name| package.pointer(&format!("/engines/{name}")).is_some())
+    };
+    let name = named
+        .map(|(name, _)| name)
+        .or_else(|| Some(locks().next()?.1))
+        .or_else(in_engines)
+        .unwrap_or(NPM);
+    let file = locks()
+        .find(|(_, owner)| *owner == name)
+        .map(|(file, _)| file);
+    let declared = named.and_then(|(_, version)| Some((version?.to_owned(), FILE)));
+    // A range for npm is a lower limit, and newer versions of the others often cannot read an older lock file.
+    let others = || {
+        version_of(source, package, name)
+            .filter(|(version, _)| name != NPM && (file.is_none() || !version.starts_with('>')))
+    };
+    (name, file, declared.or_else(others))
+}
+
+/// The name and the version under `packageManager` or `devEngines`.
+fn package_manager(package: &Value) -> Option<(&str, Option<&str>)> {
+    // `pnpm@9.1.0+sha512.…`
+    let declared = package.get("packageManager").and_then(Value::as_str);
+    let declared = declared.and_then(|text| text.split('+').next()?.split_once('@'));
+    let declared =
+        declared.map(|(name, version)| (name, Some(version).filter(|version| !version.is_empty())));
+    declared.or_else(|| dev_engine(package, "packageManager"))
+}
+
+/// The version of a tool in its own file, in the project's list of tools, or under `engines`.
+fn version_of(source: &Source<'_>, package: &Value, name: &str) -> Option<Declared<'static>> {
+    let listed = declared::first(
+        source,
+        name,
+        if name == BUN { &[".bun-version"] } else { &[] },
+    );
+    let engine = package
+        .pointer(&format!("/engines/{name}"))
+        .and_then(Value::as_str);
+    listed.or_else(|| Some((engine?.to_owned(), FILE)))
+}
+
+/// The major version that reads a lock file.
+fn implied_version(name: &str, lock: Option<&str>, is_workspace: bool) -> &'static str {
+    let format = |key: &str| {
+        lock?
+            .lines()
+            .find_map(|line| line.strip_prefix(key))?
+            .chars()
+            .find(char::is_ascii_digit)
+    };
+    match name {
+        "yarn" if lock.is_some_and(|text| text.contains("\n__metadata:")) => {
+            match format("  version:") {
+                Some('4') => "2",
+                Some('5' | '6') => "3",
+                _ => "4",
+            }
+        }
+        "pnpm" => match format("lockfileVersion:") {
+            None if lock.is_none() => ANY,
+            Some('5') => "7",
+            Some('6') => "8",
+            // Version 10 keeps its settings there. Version 9 needs none to run the install scripts of packages.
+            _ if is_workspace => "10",
+            _ => "9",
+        },
+        _ => "1",
+    }
+}

@@ -1,0 +1,248 @@
+//! PHP: Composer's packages, and the directory with the public pages.
+
+mod wordpress;
+
+use common::manifest::runtime;
+use common::toolchain::Tool;
+use serde_json::Value;
+
+use crate::Source;
+use crate::languages::dependencies::Dependencies;
+use crate::languages::version::declared::Declared;
+use crate::languages::version::{VersionSource, significant_part};
+use crate::languages::{frameworks, node};
+use crate::plan::draft::{Draft, Language, Program};
+
+const FILE: &str = "composer.json";
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::PHP,
+    files: &[".php-version"],
+    numbers: 2,
+};
+/// The public directories of frameworks, the most specific first.
+const ROOTS: [(&str, &str); 6] = [
+    ("public/index.php", "public"),
+    ("web/index.php", "web"),
+    ("webroot/index.php", "webroot"),
+    ("htdocs/index.php", "htdocs"),
+    // FreshRSS.
+    ("p/i/index.php", "p"),
+    ("index.php", "."),
+];
+
+/// The most files of a project whose only page is its program: room for a licence and a style sheet.
+const SINGLE_PAGE_FILES_MAX: usize = 3;
+
+/// Debian's packages that have other names than their extensions.
+const PACKAGES: [(&str, &[&str]); 4] = [
+    ("sqlite3", &["pdo_sqlite"]),
+    ("mysql", &["pdo_mysql", "mysqli", "mysqlnd"]),
+    ("pgsql", &["pdo_pgsql"]),
+    (
+        "xml",
+        &["dom", "simplexml", "xmlreader", "xmlwriter", "xsl"],
+    ),
+];
+
+/// The extensions that every PHP of Debian has.
+const BUILT_IN: &str = "calendar ctype date exif ffi fileinfo filter ftp gettext hash iconv json libxml openssl pcntl pcre pdo phar posix \
+    random reflection session sockets sodium spl tokenizer zlib";
+/// The newest possible releases of the series that toolchains have: those of Debian 12 and 13.
+const FETCHED_SERIES: [[u32; 3]; 2] = [[8, 2, u32::MAX], [8, 4, u32::MAX]];
+
+/// Adds a PHP project; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let root = root(source);
+    if !source.has(FILE) && root.is_none() {
+        return false;
+    }
+    let reason = root.map_or(FILE, |(file, _)| file);
+    let composer = source.text(FILE).map(|text| serde_json::from_str(&text));
+    let composer: Value = match composer {
+        Some(Ok(composer)) => composer,
+        Some(Err(error)) => {
+            draft.notice(format!("{FILE} is not valid JSON, and is ignored: {error}"));
+            Value::Null
+        }
+        None => Value::Null,
+    };
+    draft.language = Some(language(source, draft, &composer, reason));
+    if !draft.tools.contains_key("php") {
+        check_extensions(source, draft, &composer);
+    }
+    for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
+        if let Some(setup) = used.framework.setup.filter(|_| source.is_planned()) {
+            draft.prepare(setup, &used.file);
+        }
+    }
+    // With committed packages, nodes need no Composer.
+    let is_ignored = source.text(".gitignore").is_some_and(|text| {
+        text.lines()
+            .any(|line| line.trim().trim_matches(['/', '*']) == "vendor")
+    });
+    let has_packages =
+        !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore");
+    if composer.get("require").is_some() && has_packages {
+        // Without these lists, Composer would replace all packages.
+        draft.script("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php", "`composer install` updates the packages, if the node has Composer");
+    } else if composer.get("require").is_some() {
+        draft.require("composer", "pm runtime add php", FILE);
+        let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
+        let install = match source.has("composer.lock") {
+            true => format!("cached vendor composer.lock {FILE} -- {install}"),
+            false => install.to_owned(),
+        };
+        draft.prepare(install, FILE);
+        // The project's own classes can change without the lock file.
+        draft.prepare("composer dump-autoload --no-dev --optimize", FILE);
+        if composer
+            .get("scripts")
+            .is_some_and(|all| all.get("post-install-cmd").is_some())
+        {
+            draft.prepare("composer run-script --no-dev post-install-cmd", FILE);
+        }
+    }
+    node::add_assets(source, draft);
+    if let Some((file, root)) = root {
+        draft.serve(Program::Pages(root.to_owned()), file);
+    }
+    wordpress::add(source, draft);
+    true
+}
+
+/// Adds a project that consists of one page, such as Adminer.
+pub(crate) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
+    let mut pages = source.paths.iter().filter(|path| {
+        path.rsplit_once('.')
+            .is_some_and(|(_, ending)| ending == "php")
+    });
+    let is_all = |page: &String| source.paths.len() <= SINGLE_PAGE_FILES_MAX && !page.contains('/');
+    let (Some(page), None) = (
+        pages
+            .next()
+            .filter(|page| is_all(page) && draft.has_no_processes()),
+        pages.next(),
+    ) else {
+        return;
+    };
+    draft.language = Some(VERSION.language(source, draft, None, page));
+    draft.prepare(
+        format!("cp -- {} index.php", common::launch::quoted(page)),
+        page,
+    );
+    draft.serve(Program::Pages(".".to_owned()), page);
+}
+
+/// The versions of PHP that the project declares, the most specific first.
+fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'static>> {
+    let range = |keys: [&str; 3]| {
+        let parent = composer.get(keys[0])?;
+        let parent = if keys[1].is_empty() {
+            parent
+        } else {
+            parent.get(keys[1])?
+        };
+        parent.get(keys[2])?.as_str().map(str::to_owned)
+    };
+    // The packages were chosen for this version. Without it, any that the project allows will do.
+    let platform = if source.runtimes.is_empty() {
+        None
+    } else {
+        range(["config", "platform", "php"])
+    };
+    let allowed = range(["require", "", "php"])
+        .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
+    let range = platform
+        .into_iter()
+        .chain(allowed)
+        .map(|range| (range, FILE));
+    VERSION.declared(source, range)
+}
+
+/// The runtime with a toolchain, if one has a version and the extensions that the project needs. Otherwise with the
+/// nodes' PHP, to which Debian's packages can add extensions.
+fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &str) -> Language {
+    let declared = declared_versions(source, composer);
+    let with_toolchain = Tool::of_runtime(runtime::PHP).and_then(|tool| {
+        let has_extension = |name: &String| {
+            BUILT_IN.split(' ').any(|known| known == name)
+                || tool.packages.contains(&package_of(name))
+        };
+        let is_available = |(text, _): &&Declared<'_>| {
+            let is_range = text.contains(['^', '~', '<', '>']);
+            let wanted = if is_range {
+                None
+            } else {
+                significant_part(text, 2)
+            };
+            FETCHED_SERIES
+                .iter()
+                .any(|series| tool.allows(wanted.as_ref().unwrap_or(text), series))
+        };
+        let first = declared.iter().find(is_available);
+        let is_possible = extensions(source, composer).iter().all(has_extension)
+            && (first.is_some() || declared.is_empty())
+            && !source.has("Aptfile");
+        is_possible.then(|| VERSION.toolchain(source, draft, first.cloned(), reason))?
+    });
+    with_toolchain.unwrap_or_else(|| VERSION.installed(source, draft, declared, reason))
+}
+
+/// The name of Debian's package with an extension, without `php-`.
+fn package_of(extension: &str) -> &str {
+    let package = PACKAGES
+        .iter()
+        .find(|(_, extensions)| extensions.contains(&extension));
+    package.map_or(extension, |(package, _)| package)
+}
+
+/// The extensions that a project needs.
+fn extensions(source: &Source<'_>, composer: &Value) -> Vec<String> {
+    let lock = source.text("composer.lock").unwrap_or_default();
+    let required = composer
+        .get("require")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let names = required
+        .filter_map(|name| name.strip_prefix("ext-"))
+        .chain(wordpress::extension(source))
+        .filter(|name| {
+            let is_replaced = lock.contains(&format!("polyfill-{name}"))
+                || composer
+                    .pointer(&format!("/config/platform/ext-{name}"))
+                    .is_some();
+            !is_replaced
+                && name
+                    .chars()
+                    .all(|one| one.is_ascii_alphanumeric() || one == '_')
+        });
+    names.map(str::to_ascii_lowercase).collect()
+}
+
+/// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
+fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
+    let pairs = extensions(source, composer)
+        .into_iter()
+        .map(|name| format!("{name}:php-{}", package_of(&name)));
+    let pairs = pairs.collect::<Vec<_>>().join(" ");
+    if !pairs.is_empty() {
+        let find = format!(
+            "for one in {pairs}; do php -m | grep -ix ${{one%:*}} >/dev/null || echo ${{one#*:}}; done | sort -u"
+        );
+        let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
+        draft.arrange(
+            format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
+            if source.has(FILE) {
+                FILE
+            } else {
+                wordpress::SAMPLE
+            },
+        );
+    }
+}
+
+/// The directory with the public pages, and the page that identifies it.
+pub(crate) fn root(source: &Source<'_>) -> Option<(&'static str, &'static str)> {
+    ROOTS.iter().copied().find(|(page, _)| source.has(page))
+}

@@ -1,0 +1,250 @@
+//! Python: packages installed by pip or uv in a virtual environment, and the web server for the framework.
+
+pub(crate) mod server;
+mod wheels;
+
+use common::launch::quoted;
+use common::manifest::runtime;
+
+use crate::languages::dependencies::{Dependencies, Dependency, included, requirements_file};
+use crate::languages::node;
+use crate::languages::version::VersionSource;
+use crate::plan::draft::{Command, Draft, Program};
+use crate::{Source, toml_text};
+
+pub(crate) use server::flask_application;
+
+const VERSION: VersionSource = VersionSource {
+    plugin: runtime::PYTHON,
+    files: &[".python-version", "runtime.txt"],
+    numbers: 2,
+};
+/// The command that installs the packages of `uv.lock`.
+pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
+/// Files that only Python projects have, and the commands that install their packages.
+const PACKAGES: [(&str, &str); 6] = [
+    ("uv.lock", UV_SYNC),
+    (
+        "requirements.txt",
+        ".venv/bin/pip install -r requirements.txt",
+    ),
+    (
+        "Pipfile.lock",
+        "python -m venv /tmp/pipenv && /tmp/pipenv/bin/pip install pipenv && VIRTUAL_ENV=$PWD/.venv /tmp/pipenv/bin/pipenv sync",
+    ),
+    (
+        "poetry.lock",
+        "python -m venv /tmp/poetry && /tmp/poetry/bin/pip install poetry && VIRTUAL_ENV=$PWD/.venv /tmp/poetry/bin/poetry install --only main --no-root",
+    ),
+    ("pyproject.toml", ".venv/bin/pip install ."),
+    ("setup.py", ".venv/bin/pip install ."),
+];
+
+/// The same for PDM.
+const PDM: (&str, &str) = (
+    "pdm.lock",
+    "python -m venv /tmp/pdm && /tmp/pdm/bin/pip install pdm && VIRTUAL_ENV=$PWD/.venv /tmp/pdm/bin/pdm sync --prod --no-self",
+);
+
+/// Adds a Python project; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    if !is_project(source) || source.member.is_some() {
+        return false;
+    }
+    let packages = packages(source);
+    add_language(source, draft);
+    let server = draft
+        .has_no_processes()
+        .then(|| server::find(source))
+        .flatten();
+    if source.has("bin/pre_compile") {
+        draft.prepare("bash bin/pre_compile", "bin/pre_compile");
+    }
+    if let Some((file, install)) = &packages {
+        let missing = server.as_ref().map_or("", |server| server.package);
+        let mut commands = format!("python -m venv .venv && {install}");
+        if !missing.is_empty() && !names_package(source, missing) {
+            commands = format!("{commands} && .venv/bin/pip install {missing}");
+        }
+        draft.prepare(cached_install(source, file, &commands), file);
+    }
+    if packages.is_some() {
+        // Some server configurations contain it.
+        draft.set("VIRTUAL_ENV", "/app/.venv");
+    }
+    if source.has_current_plan() {
+        node::add_assets(source, draft);
+        node::add_nested_assets(source, draft);
+    }
+    draft.build_as_declared();
+    let is_django =
+        source.has("manage.py") && (!source.is_planned() || server::django(source).is_some());
+    if is_django && draft.has_no_processes() && draft.release.is_empty() {
+        let migrate = "python manage.py migrate --noinput";
+        draft.release.push(Command::new(migrate, "manage.py"));
+    }
+    add_django_steps(source, draft);
+    if source.has("bin/post_compile") {
+        draft.prepare("bash bin/post_compile", "bin/post_compile");
+    }
+    if let Some(server) = server {
+        draft.serve(Program::Shell(server.command), &server.reason);
+    }
+    true
+}
+
+/// Adds the version of Python, and its variables.
+pub(crate) fn add_language(source: &Source<'_>, draft: &mut Draft) {
+    let reason = packages(source).map_or("manage.py", |(file, _)| file);
+    draft.language = Some(VERSION.language(source, draft, declared_version(source), reason));
+    if source.is_planned() {
+        wheels::fit(source, &Dependencies::python(source), draft);
+    }
+    draft.set("PYTHONUNBUFFERED", "1");
+}
+
+/// Adds the build steps and the notices that Django's settings call for.
+fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
+    if let Some(path) = settings_with(source, "\"DYNO\"") {
+        draft.notice(format!(
+            "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to HTTPS, run `pm env set APP DYNO=web.1`"
+        ));
+    }
+    if let Some(path) = settings_with(source, "DB_HOST")
+        && !source.is_planned()
+        && settings_with(source, "DATABASE_URL").is_none()
+        && draft
+            .databases
+            .iter()
+            .all(|database| !database.env.contains_key("DB_HOST"))
+    {
+        draft.notice(format!(
+            "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
+        ));
+    }
+    if source.has("manage.py") && settings_with(source, "STATIC_ROOT").is_some() {
+        draft.prepare("python manage.py collectstatic --noinput", "manage.py");
+    }
+    if let Some(path) = settings_with(source, "COMPRESS_OFFLINE = True")
+        .filter(|_| source.has("manage.py") && !source.has("bin/post_compile"))
+    {
+        // These may be settings that production does not use.
+        draft.script("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path, "`python manage.py compress`");
+    }
+}
+
+/// True if the project has files that only Python projects have.
+pub(crate) fn is_project(source: &Source<'_>) -> bool {
+    packages(source).is_some() || source.has("manage.py") || source.has(".python-version")
+}
+
+/// The file with the project's packages, and the command that installs them.
+fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
+    let usual = PACKAGES.into_iter().find(|(file, _)| source.has(file));
+    let is_locked = usual.is_some_and(|(file, _)| file.ends_with(".lock"));
+    let is_application = || {
+        source
+            .text("pyproject.toml")
+            .is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
+    };
+    match requirements_file(source) {
+        // uv would download the exact version in `.python-version`.
+        _ if source.has("uv.lock") && source.is_planned() => {
+            usual.map(|(file, install)| (file, format!("{install} --python .venv")))
+        }
+        _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => {
+            Some((PDM.0, PDM.1.to_owned()))
+        }
+        _ if is_locked || !source.is_planned() => {
+            usual.map(|(file, install)| (file, install.to_owned()))
+        }
+        Some(file) => Some((
+            file,
+            format!(
+                ".venv/bin/pip install -r {file}{}",
+                wheels::constraints(source, file)
+            ),
+        )),
+        // pip would try to build a package from it.
+        None if is_application() => Some((
+            "pyproject.toml",
+            ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml"
+                .to_owned(),
+        )),
+        None => usual.map(|(file, install)| (file, install.to_owned())),
+    }
+}
+
+/// The commands that install packages. They run only when the files change, or every time if the project itself is a
+/// package.
+fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
+    let text = source.text(file).unwrap_or_default();
+    let mut lines = text.lines().map(str::trim_start);
+    let is_package = ["pyproject.toml", "setup.py"].contains(&file)
+        || lines.any(|line| line.starts_with("-e") || line.starts_with('.'));
+    if is_package {
+        return commands.to_owned();
+    }
+    let files: Vec<String> = included(source, file)
+        .iter()
+        .map(|file| quoted(file))
+        .collect();
+    format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
+}
+
+/// The version of Python in the file that describes the project.
+fn declared_version(source: &Source<'_>) -> Option<(String, &'static str)> {
+    let project = source
+        .text("pyproject.toml")
+        .and_then(|text| required_version(&text));
+    project.map(|range| (range, "pyproject.toml")).or_else(|| {
+        source.toolchains?;
+        let series = toml_text(&source.text("Pipfile")?, &["requires", "python_version"])?;
+        Some((series, "Pipfile"))
+    })
+}
+
+/// The version of Python that a project asks for.
+fn required_version(project: &str) -> Option<String> {
+    let mut lines = project.lines();
+    let range = lines.find_map(|line| {
+        let (name, value) = line.split_once('=')?;
+        ["requires-python", "python"]
+            .contains(&name.trim())
+            .then_some(value)
+    })?;
+    Some(
+        range
+            .split('#')
+            .next()?
+            .trim()
+            .trim_matches(['"', '\''])
+            .to_owned(),
+    )
+}
+
+/// The Django settings file that contains this text outside comments.
+pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a str> {
+    let mut settings = source
+        .paths
+        .iter()
+        .filter(|path| path.contains("settings") && path.ends_with(".py"));
+    let found = settings.find(|path| {
+        let text = (source.read)(path).unwrap_or_default();
+        let mut lines = text.lines().map(str::trim_start);
+        lines.any(|line| !line.starts_with('#') && line.contains(wanted))
+    });
+    found.map(String::as_str)
+}
+
+fn names_package(source: &Source<'_>, name: &str) -> bool {
+    if source.is_planned() {
+        let is_installed =
+            |found: &Dependency| found.file != "pyproject.toml" && found.file != "Pipfile";
+        return Dependencies::python(source)
+            .get(name)
+            .is_some_and(is_installed);
+    }
+    let mut files = PACKAGES.iter().filter_map(|(file, _)| source.text(file));
+    files.any(|text| text.to_ascii_lowercase().contains(name))
+}

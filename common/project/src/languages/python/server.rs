@@ -1,0 +1,250 @@
+//! Finds the application of a Python project, and the web server for it.
+
+use common::launch::quoted;
+use common::manifest::runtime;
+
+use crate::Source;
+use crate::languages::dependencies::Dependencies;
+use crate::languages::frameworks::{self, ASGI, WSGI};
+use crate::pattern::pattern;
+
+/// Modules that usually contain the application, the most likely first.
+const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
+/// Scripts that often create the application with the settings for production.
+const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
+/// Packages whose applications are not the project's.
+const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
+
+/// The command that serves an application.
+pub(crate) struct WebServer {
+    pub(crate) command: String,
+    /// The package that the command needs, if any.
+    pub(crate) package: &'static str,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+}
+
+/// An application in a module.
+enum Application {
+    /// A variable, or the call of a factory.
+    Wsgi(String),
+    Asgi(String),
+    AsgiFactory,
+}
+
+pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
+    if let Some(server) = django(source) {
+        return Some(server);
+    } else if source.has("manage.py") && !source.is_planned() {
+        return None;
+    }
+    let packages = Dependencies::python(source);
+    let used = frameworks::find(source, runtime::PYTHON, &packages);
+    let own_server = frameworks::server(&used)
+        .filter(|_| source.is_planned())
+        .map(|(command, file)| WebServer {
+            command,
+            package: "",
+            reason: file.to_owned(),
+        });
+    let application = find_application(source).map(|(file, application)| {
+        launcher(source, file).unwrap_or_else(|| serve(source, file, &application))
+    });
+    application.or(own_server).or_else(|| {
+        let file = MODULES.iter().find(|file| source.has(file))?;
+        Some(WebServer {
+            command: format!("python {file}"),
+            package: "",
+            reason: (*file).to_owned(),
+        })
+    })
+}
+
+/// The script with the name of the application's package. Without it, the application has not been set up.
+fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
+    let script = format!("{}.py", module.strip_suffix("/__init__.py")?);
+    let is_launcher = source.has_current_plan() && source.text(&script)?.contains("__main__");
+    is_launcher.then(|| WebServer {
+        command: format!("python {}", quoted(&script)),
+        package: "",
+        reason: script,
+    })
+}
+
+/// The server of a Django project, which may be in a directory such as `src`.
+pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
+    let mut files = source.paths.iter().filter_map(|path| {
+        let (top, project) = pattern!(r"^(|\w+/)([^/.]+)/wsgi\.py$")
+            .captures(path)
+            .map(|found| found.extract::<2>().1.into())?;
+        let is_project =
+            source.has(&format!("{top}manage.py")) && (top.is_empty() || source.is_planned());
+        is_project.then_some((path, top, project))
+    });
+    let (path, top, project): (_, &str, &str) = files
+        .clone()
+        .find(|(_, top, _): &(_, &str, _)| top.is_empty())
+        .or_else(|| files.next())?;
+    let option = if top.is_empty() {
+        String::new()
+    } else {
+        format!("--pythonpath {top} ")
+    };
+    Some(WebServer {
+        command: WSGI.replace(
+            "{app}",
+            &format!("{option}{}", quoted(&format!("{project}.wsgi"))),
+        ),
+        package: "gunicorn",
+        reason: path.clone(),
+    })
+}
+
+/// The application as Flask's command line takes it.
+pub(crate) fn flask_application(source: &Source<'_>) -> Option<String> {
+    match find_application(source)? {
+        (file, Application::Wsgi(name)) => Some(format!("{file}:{name}")),
+        (_, Application::Asgi(_) | Application::AsgiFactory) => None,
+    }
+}
+
+/// The most likely application, and its file.
+fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
+    let script = MODULES.iter().find(|file| source.has(file));
+    // Such a script starts the application itself.
+    let has_own_server = script
+        .and_then(|file| source.text(file))
+        .is_some_and(|text| {
+            ["PORT", "__main__", ".run("]
+                .iter()
+                .any(|sign| text.contains(sign))
+        });
+    let nested = MODULES.iter().chain(&["__init__.py"]).flat_map(|module| {
+        source.paths.iter().filter(move |path| {
+            let inner = path
+                .strip_prefix("src/")
+                .filter(|inner| inner.contains('/'))
+                .unwrap_or(path);
+            inner
+                .split_once('/')
+                .is_some_and(|(package, file)| file == *module && !NOT_SERVED.contains(&package))
+        })
+    });
+    let nested = nested.map(String::as_str).filter(|_| !has_own_server);
+    let packages = source.is_planned().then(|| Dependencies::python(source));
+    let scripts = SCRIPTS.into_iter().filter(|_| source.is_planned());
+    let mut files = MODULES.into_iter().chain(scripts).chain(nested);
+    files.find_map(|file| {
+        Some((
+            file,
+            application(file, &source.text(file)?, packages.as_ref())?,
+        ))
+    })
+}
+
+fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServer {
+    let inner = file
+        .strip_prefix("src/")
+        .filter(|_| !source.has("src/__init__.py"));
+    let module = inner
+        .unwrap_or(file)
+        .trim_end_matches(".py")
+        .trim_end_matches("/__init__")
+        .replace('/', ".");
+    let target = |name: &str| quoted(&format!("{module}:{name}"));
+    let uvicorn = |name: &str, option: &str| {
+        let directory = inner.map_or("", |_| " --app-dir src");
+        (
+            "uvicorn",
+            format!(
+                "{}{option}{directory}",
+                ASGI.replace("{app}", &target(name))
+            ),
+        )
+    };
+    let (package, command) = match application {
+        Application::Asgi(name) => uvicorn(name, ""),
+        Application::AsgiFactory => uvicorn("create_app", " --factory"),
+        Application::Wsgi(name) => {
+            let directory = inner.map_or("", |_| "--pythonpath src ");
+            (
+                "gunicorn",
+                WSGI.replace("{app}", &format!("{directory}{}", target(name))),
+            )
+        }
+    };
+    WebServer {
+        command,
+        package,
+        reason: file.to_owned(),
+    }
+}
+
+/// The application in a file. With the project's `packages`, it may come from a factory in another file.
+fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Option<Application> {
+    let has = |name| packages.is_some_and(|all| all.has(name));
+    let is_asynchronous = file.ends_with("asgi.py")
+        || ["FastAPI(", "Starlette("]
+            .iter()
+            .any(|class| text.contains(class))
+        || (has("fastapi") && !has("flask") && !file.ends_with("wsgi.py"));
+    let named = |name: &str| match name.to_owned() {
+        name if is_asynchronous => Application::Asgi(name),
+        name => Application::Wsgi(name),
+    };
+    let has_framework = is_asynchronous || text.contains("Flask(") || has("flask");
+    let is_entry = file.ends_with("sgi.py");
+    let created = text.lines().filter_map(assignment).find(|(name, value)| {
+        // `flask.Flask(…)`
+        let called = value
+            .split_once('(')
+            .and_then(|(called, _)| called.rsplit('.').next());
+        ["FastAPI", "Starlette", "Flask"].contains(&called.unwrap_or_default())
+            // Tornado has its own server.
+            || (*name == "application" && (is_entry || !text.contains("tornado")))
+            || (*name == "app" && (is_entry || (has_framework && called.is_some_and(|name| name == "create_app" || (packages.is_some() && pattern!(r"^(create|make|get|build)_app").is_match(name))))))
+    });
+    let defines = |function: &str| text.lines().any(|line| line.starts_with(function));
+    let imported = text
+        .lines()
+        .filter(|line| is_entry && line.starts_with("from "));
+    let mut imported = imported
+        .filter_map(|line| line.split('#').next()?.split_once(" import "))
+        .flat_map(|(_, names)| {
+            names
+                .split(',')
+                .filter_map(|name| name.split_whitespace().last())
+        });
+    if let Some((name, _)) = created {
+        Some(named(name))
+    } else if defines("def application(") {
+        Some(named("application"))
+    } else if let Some(name) = imported.find(|name| ["app", "application"].contains(name)) {
+        Some(named(name))
+    } else if !has_framework || !text.lines().any(is_plain_factory) {
+        None
+    } else if is_asynchronous {
+        Some(Application::AsgiFactory)
+    } else {
+        Some(Application::Wsgi("create_app()".to_owned()))
+    }
+}
+
+/// True for the definition of a factory that can be called without arguments.
+fn is_plain_factory(line: &str) -> bool {
+    let first = line
+        .strip_prefix("def create_app(")
+        .and_then(|rest| rest.split([',', ')']).next());
+    first.is_some_and(|first| first.is_empty() || first.contains(['=', '*']))
+}
+
+/// The name and the value of a module's variable.
+fn assignment(line: &str) -> Option<(&str, &str)> {
+    let (target, value) = line.split_once('=')?;
+    let name = target.split(':').next()?.trim_end();
+    let is_name = !name.is_empty()
+        && name
+            .chars()
+            .all(|one| one.is_ascii_alphanumeric() || one == '_');
+    is_name.then_some((name, value.trim_start()))
+}

@@ -1,0 +1,135 @@
+//! Fits Python to a project's packages: a version for which they were built, and the libraries for those that must be
+//! compiled.
+
+use common::manifest::runtime;
+use common::toolchain::Tool;
+
+use crate::Source;
+use crate::languages::dependencies::{Dependencies, Dependency, included};
+use crate::languages::version::toolchain;
+use crate::pattern::compile;
+use crate::plan::draft::{Draft, Language};
+use crate::platforms::apt;
+
+/// The minor version of the Python 3 that the first column below is for.
+const OLDEST: u32 = 9;
+/// Packages that are tied to Python's version, and their first releases for Python 3.10, 3.11, 3.12, 3.13 and 3.14.
+#[rustfmt::skip]
+const FIRST_RELEASES: [(&str, [[u32; 3]; 5]); 10] = [
+    ("django", [[3, 2, 0], [3, 2, 0], [4, 2, 8], [5, 1, 3], [5, 2, 8]]),
+    ("flask", [[1, 0, 0], [1, 0, 0], [2, 3, 0], [2, 3, 0], [3, 1, 0]]),
+    ("sqlalchemy", [[1, 3, 0], [1, 3, 0], [1, 4, 49], [2, 0, 31], [2, 0, 41]]),
+    ("pydantic", [[1, 9, 0], [1, 10, 0], [2, 4, 0], [2, 8, 0], [2, 12, 0]]),
+    ("psycopg2-binary", [[2, 9, 1], [2, 9, 5], [2, 9, 9], [2, 9, 10], [2, 9, 11]]),
+    ("asyncpg", [[0, 24, 0], [0, 27, 0], [0, 29, 0], [0, 30, 0], [0, 31, 0]]),
+    ("pillow", [[8, 3, 2], [9, 2, 0], [10, 1, 0], [10, 4, 0], [11, 3, 0]]),
+    ("numpy", [[1, 21, 2], [1, 23, 2], [1, 26, 0], [2, 1, 0], [2, 3, 2]]),
+    ("pandas", [[1, 3, 3], [1, 5, 0], [2, 1, 1], [2, 2, 3], [2, 3, 3]]),
+    ("greenlet", [[1, 1, 0], [2, 0, 0], [3, 0, 0], [3, 1, 0], [3, 2, 4]]),
+];
+/// Packages without wheels, and the Debian packages that they are compiled with.
+const LIBRARIES: [(&str, &[&str]); 1] = [(
+    "mysqlclient|mysql|flask-mysqldb",
+    &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"],
+)];
+
+/// Packages that accept later releases of another, but fail with them: each with its first release that does not, the
+/// other package, and that one's limit.
+const LIMITS: [(&str, [u32; 2], &str, &str); 5] = [
+    ("flask", [2, 3], "werkzeug", "2.3"),
+    ("flask", [3, 0], "werkzeug", "3"),
+    ("flask-sqlalchemy", [3, 0], "sqlalchemy", "2"),
+    ("pandas", [2, 2], "numpy", "2"),
+    ("passlib", [2, 0], "bcrypt", "4.1"),
+];
+
+/// The option of pip that holds back packages for which a requirements file has no version; empty if none needs that.
+pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
+    let packages = Dependencies::python(source);
+    let texts = included(source, file)
+        .into_iter()
+        .filter_map(|file| source.text(&file));
+    let text = texts.collect::<Vec<_>>().join("\n");
+    let limits = LIMITS.iter().filter(|(name, first, other, _)| {
+        // The last release of passlib is from 2020.
+        let is_old = |one: &Dependency| {
+            *name == "passlib"
+                || (!one.version.is_empty() && one.version.as_slice() < first.as_slice())
+        };
+        packages.get(name).is_some_and(is_old)
+            && !compile(&format!(r"(?mi)^{other}\S*? *[<>=~!@]")).is_match(&text)
+    });
+    let mut limits: Vec<_> = limits.collect();
+    limits.dedup_by_key(|(.., other, _)| *other);
+    let options = limits
+        .iter()
+        .map(|(.., other, limit)| format!(" -c <(echo \"{other}<{limit}\")"));
+    options.collect::<Vec<_>>().concat()
+}
+
+/// Chooses an older Python if the project names none and its packages are older than the newest.
+pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {
+    for (names, libraries) in LIBRARIES {
+        for (package, library) in packages
+            .get(names)
+            .into_iter()
+            .flat_map(|one| libraries.iter().map(move |library| (one, library)))
+        {
+            apt::add(library, &package.file, source, draft);
+        }
+    }
+    let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
+        let package = packages
+            .get(name)
+            .filter(|package| !package.version.is_empty())?;
+        let version = [package.version.as_slice(), &[0; 2]].concat();
+        let (minor, _) = (OLDEST..)
+            .zip(releases)
+            .find(|(_, first)| version.as_slice() < first.as_slice())?;
+        Some((minor, &package.file))
+    });
+    let Some((limit, file)) = limits.min() else {
+        return;
+    };
+    if let Some((tool, added)) =
+        Tool::of_runtime(runtime::PYTHON).and_then(|tool| Some((tool, draft.tools.get(tool.name)?)))
+    {
+        // Only a range is narrowed, and a running application keeps its version.
+        let is_open = [u32::MAX, limit]
+            .iter()
+            .all(|minor| tool.allows(&added.wanted, &[3, *minor, u32::MAX]));
+        if is_open
+            && source
+                .toolchains
+                .is_some_and(|known| known.current.is_empty())
+        {
+            toolchain::add(
+                source,
+                draft,
+                tool.name,
+                (Some((format!("3.{limit}"), file)), file),
+            );
+        }
+        return;
+    }
+    let installed = source
+        .runtimes
+        .iter()
+        .filter(|one| one.plugin == runtime::PYTHON);
+    let minors = installed.filter_map(|one| {
+        one.version
+            .strip_prefix("3.")?
+            .split('.')
+            .next()?
+            .parse::<u32>()
+            .ok()
+    });
+    // The newest that fits, or else the nearest.
+    let best = minors
+        .filter(|minor| *minor >= OLDEST)
+        .min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
+    let is_open = |language: &Language| language.version == runtime::LATEST;
+    if let Some(minor) = best.filter(|_| draft.language.as_ref().is_some_and(is_open)) {
+        draft.language = Some(Language::new(runtime::PYTHON, format!("3.{minor}"), file));
+    }
+}

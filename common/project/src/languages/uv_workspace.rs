@@ -1,0 +1,154 @@
+//! Workspaces of uv. All members share one virtual environment at the top, and each application becomes a type.
+
+use std::collections::BTreeSet;
+
+use common::launch::quoted;
+
+use crate::languages::members::{self, Patterns, within};
+use crate::languages::python::{self, UV_SYNC, server};
+use crate::pattern::{capture, pattern};
+use crate::plan::draft::{Command, Draft, Process, Program, label};
+use crate::{Source, needs};
+
+const FILE: &str = "pyproject.toml";
+
+/// Adds a workspace whose top has no program; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    // `uv init` leaves a `main.py` at the top, which needs no server's package.
+    let has_own_server = || server::find(source).is_some_and(|server| !server.package.is_empty());
+    let is_wanted =
+        source.member.is_some() || draft.has_no_processes() && source.has_current_plan();
+    let Some(workspace) = is_wanted.then(|| Workspace::find(source)).flatten() else {
+        return false;
+    };
+    if source.member.is_none() && has_own_server() {
+        return false;
+    }
+    python::add_language(source, draft);
+    let mut commands = format!("python -m venv .venv && {UV_SYNC} --all-packages --python .venv");
+    for package in workspace
+        .servers
+        .iter()
+        .filter(|package| !package.is_empty())
+    {
+        commands = format!("{commands} && .venv/bin/pip install {package}");
+    }
+    draft.prepare(commands, "uv.lock");
+    draft.set("VIRTUAL_ENV", "/app/.venv");
+    workspace.add(source, draft);
+    true
+}
+
+/// True if a member uses others, so that it cannot be installed on its own.
+pub(crate) fn uses_members(
+    paths: &BTreeSet<String>,
+    read: &dyn Fn(&str) -> Option<String>,
+    directory: &str,
+) -> bool {
+    let text = read(&format!("{directory}/{FILE}")).unwrap_or_default();
+    pattern!(r"\bworkspace *= *true").is_match(&text)
+        && directories(paths, read)
+            .iter()
+            .any(|member| member == directory)
+}
+
+/// The directories of the members.
+fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+    let text = paths
+        .contains("uv.lock")
+        .then(|| read(FILE))
+        .flatten()
+        .unwrap_or_default();
+    let list = |key| crate::toml_list(&text, &["tool", "uv", "workspace", key]);
+    let (included, excluded) = (list("members"), list("exclude"));
+    let patterns = Patterns::new(&included, &excluded);
+    let all = paths
+        .iter()
+        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
+    all.filter(|directory| patterns.matches(directory))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// The applications of a workspace whose top has no program.
+struct Workspace {
+    applications: BTreeSet<String>,
+    /// The packages of the web servers that they need.
+    servers: BTreeSet<&'static str>,
+}
+
+impl Workspace {
+    /// Finds the applications; none if there are none.
+    fn find(source: &Source<'_>) -> Option<Self> {
+        let mut workspace = Self {
+            applications: BTreeSet::new(),
+            servers: BTreeSet::new(),
+        };
+        for directory in directories(source.paths, source.read) {
+            let is_wanted = source.member.map_or_else(
+                || !members::is_aside(&directory),
+                |member| member == directory,
+            );
+            let found =
+                is_wanted.then(|| within(source, &directory, |source| program(source, &directory)));
+            if let Some(server) = found.flatten() {
+                workspace.servers.insert(server.package);
+                workspace.applications.insert(directory);
+            }
+        }
+        (!workspace.applications.is_empty()).then_some(workspace)
+    }
+
+    /// Adds their types and their needs.
+    fn add(&self, source: &Source<'_>, draft: &mut Draft) {
+        for directory in &self.applications {
+            let mut own = Draft::new(&draft.name);
+            own.prefix = format!("{directory}/");
+            own.language.clone_from(&draft.language);
+            within(source, directory, |source| {
+                let processes = program(source, directory).map(|server| {
+                    Process::new("web", Program::Shell(server.command), &server.reason)
+                });
+                own.processes.extend(processes);
+                if source.has("manage.py") {
+                    own.release.push(Command::new(
+                        "python manage.py migrate --noinput",
+                        "manage.py",
+                    ));
+                }
+                needs::add(source, &mut own);
+            });
+            for process in &mut own.processes {
+                process.name = label(members::type_name(source, directory));
+                process.is_worker = is_worker(directory);
+            }
+            draft.add_member(directory, own);
+        }
+        members::finish(source, FILE, &self.applications, draft);
+    }
+}
+
+fn is_worker(directory: &str) -> bool {
+    members::is_worker(directory.rsplit('/').next().unwrap_or_default())
+}
+
+/// The program of a member: its web server, or the first script of a worker.
+fn program(source: &Source<'_>, directory: &str) -> Option<server::WebServer> {
+    let text = source.text(FILE).unwrap_or_default();
+    let script = capture(
+        pattern!(r#"(?m)^\[project\.scripts\]\s+"?([\w.-]+)"? *="#),
+        &text,
+    );
+    if let Some(script) = script
+        && is_worker(directory)
+    {
+        return Some(server::WebServer {
+            command: quoted(script),
+            package: "",
+            reason: FILE.to_owned(),
+        });
+    }
+    // A library may have a `main.py` too.
+    server::find(source)
+        .filter(|server| !server.command.starts_with("python ") || is_worker(directory))
+}

@@ -1,0 +1,207 @@
+//! The code of a project, without comments, for questions that its lists of packages cannot answer.
+//!
+//! Nothing is parsed or run. Patterns find what most projects write, and a conclusion needs a clear match.
+
+mod path;
+
+use common::manifest::runtime;
+use regex::{Captures, Regex};
+
+use crate::Source;
+use crate::pattern::pattern;
+
+/// The most text that is read. Settings are near the top, which is read first.
+const TOTAL_MAX_BYTES: usize = 8 * 1024 * 1024;
+/// A larger file is generated.
+const FILE_MAX_BYTES: usize = 256 * 1024;
+/// A longer line is data, or minified.
+const LINE_MAX_BYTES: usize = 500;
+/// The most lines that are searched for the blocks around a statement.
+const BLOCK_MAX_LINES: usize = 500;
+
+/// A file with code.
+#[derive(Debug)]
+pub(crate) struct File {
+    pub(crate) path: String,
+    /// The text, in which comments have become empty lines.
+    pub(crate) text: String,
+    /// True if the application certainly loads it when it starts.
+    pub(crate) is_loaded: bool,
+    /// The offset at which each line ends.
+    line_ends: Vec<usize>,
+}
+
+/// The files that the application may run, those at the top first.
+#[derive(Debug, Default)]
+pub(crate) struct Code(pub(crate) Vec<File>);
+
+/// A match in a file.
+pub(crate) struct Match<'a> {
+    pub(crate) file: &'a File,
+    groups: Captures<'a>,
+}
+
+impl Code {
+    /// Reads the files of a language.
+    pub(crate) fn read(source: &Source<'_>, plugin: &str) -> Self {
+        let wanted = match plugin {
+            runtime::PYTHON => pattern!(r"\.py$"),
+            runtime::NODE => {
+                pattern!(
+                    r"\.([cm]?[jt]sx?|svelte|vue|astro|prisma)$|^bin/www$|config/(config|database)\.json$"
+                )
+            }
+            runtime::RUBY => pattern!(r"\.rb$|^config/database\.yml$"),
+            runtime::PHP => pattern!(r"\.php$"),
+            _ => return Self::default(),
+        };
+        let unwanted = pattern!(
+            r"(^|/)(tests?|__tests__|e2e|cypress|spec|docs?|examples?|static|staticfiles|assets|dist|build|coverage|site-packages|migrations)/|^(public/.*js$|client/|frontend/)|[._](test|spec|d|min|example|sample)\.\w+$|(^|/)(test_|conftest|playwright|vitest|jest)[^/]*$"
+        );
+        let paths = source.paths.iter();
+        let mut paths: Vec<&String> = paths
+            .filter(|path| wanted.is_match(path) && !unwanted.is_match(path))
+            .collect();
+        paths.sort_by_key(|path| path.matches('/').count());
+        let mut left = TOTAL_MAX_BYTES;
+        let texts = paths
+            .into_iter()
+            .filter_map(|path| Some((path, source.text(path)?)));
+        let texts = texts.map_while(|(path, text)| {
+            left = left.checked_sub(text.len())?;
+            Some((path, text))
+        });
+        let texts = texts.filter(|(_, text)| text.len() <= FILE_MAX_BYTES);
+        Self(texts.map(|(path, text)| File::new(path, &text)).collect())
+    }
+
+    /// All matches of a pattern.
+    pub(crate) fn matches<'a>(&'a self, pattern: &'a Regex) -> impl Iterator<Item = Match<'a>> {
+        self.0.iter().flat_map(|file| file.matches(pattern))
+    }
+
+    /// The first match of a pattern.
+    pub(crate) fn find<'a>(&'a self, pattern: &'a Regex) -> Option<Match<'a>> {
+        self.matches(pattern).next()
+    }
+}
+
+impl File {
+    pub(crate) fn new(path: &str, text: &str) -> Self {
+        let blocks = if path.ends_with(".py") {
+            pattern!(r#"(?ms)^[ \t]*(""".*?"""|'''.*?''')"#)
+        } else {
+            pattern!(r"(?ms)^[ \t]*/\*.*?\*/")
+        };
+        let text = blocks.replace_all(text, |found: &Captures<'_>| {
+            "\n".repeat(found[0].matches('\n').count())
+        });
+        let is_code = |line: &&str| {
+            let start = line.trim_start();
+            line.len() <= LINE_MAX_BYTES && !start.starts_with('#') && !start.starts_with("//")
+        };
+        let lines = text
+            .lines()
+            .map(|line| Some(line).filter(is_code).unwrap_or_default());
+        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
+        Self {
+            path: path.to_owned(),
+            line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
+            text,
+            is_loaded: pattern!(r"^(\w+/){0,2}(settings|config|wsgi|asgi|app|main|database)\.py$")
+                .is_match(path),
+        }
+    }
+
+    /// All matches of a pattern.
+    pub(crate) fn matches<'a>(&'a self, pattern: &'a Regex) -> impl Iterator<Item = Match<'a>> {
+        let all = pattern.captures_iter(&self.text);
+        all.map(|groups| Match { file: self, groups })
+    }
+}
+
+impl<'a> Match<'a> {
+    /// The text of a group; empty if it took no part.
+    pub(crate) fn group(&self, number: usize) -> &'a str {
+        self.groups.get(number).map_or("", |group| group.as_str())
+    }
+
+    /// The file and the line, as in `settings.py:12`.
+    pub(crate) fn place(&self) -> String {
+        let start = self.groups.get_match().start();
+        let line = self.file.line_ends.partition_point(|end| *end < start);
+        format!("{}:{}", self.file.path, line.saturating_add(1))
+    }
+
+    /// The text of the file after the match.
+    pub(crate) fn after(&self) -> &'a str {
+        self.file.text.split_at(self.groups.get_match().end()).1
+    }
+
+    /// The line in which the match begins.
+    pub(crate) fn line(&self) -> &'a str {
+        self.lines_up().next().unwrap_or_default()
+    }
+
+    /// That line, and those above it.
+    fn lines_up(&self) -> impl Iterator<Item = &'a str> {
+        let start = self.groups.get_match().start();
+        let end = self
+            .file
+            .text
+            .split_at(start)
+            .1
+            .find('\n')
+            .unwrap_or_default();
+        self.file
+            .text
+            .split_at(start.saturating_add(end))
+            .0
+            .rsplit('\n')
+    }
+
+    /// True if this Python code runs whenever its file is loaded: it is in no function, condition or `try`.
+    pub(crate) fn is_unconditional(&self) -> bool {
+        let branch = pattern!(r"\b(def|if|elif|else|try|except|for|with|lambda|case|or|and)\b");
+        let mut depth = usize::MAX;
+        let lines = self.lines_up().take(BLOCK_MAX_LINES);
+        // A signature can end in a line of its own.
+        for line in
+            lines.filter(|line| !matches!(line.trim_start().chars().next(), None | Some(')')))
+        {
+            let indent = line.len().saturating_sub(line.trim_start().len());
+            if indent < depth && branch.is_match(line) {
+                return false;
+            }
+            depth = depth.min(indent);
+            if depth == 0 {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// The text up to the end of the current expression: a closing bracket that it did not open, or one of `ends` outside
+/// of brackets.
+pub(crate) fn expression<'a>(text: &'a str, ends: &[char]) -> &'a str {
+    let mut depth = 0_u32;
+    let mut characters = text.char_indices().take(LINE_MAX_BYTES).peekable();
+    while let Some((at, character)) = characters.next() {
+        let is_end = (depth == 0 && (ends.contains(&character) || ")]}".contains(character)))
+            || characters.peek().is_none();
+        match character {
+            _ if is_end => return text.split_at(at).0,
+            '(' | '[' | '{' => depth = depth.saturating_add(1),
+            ')' | ']' | '}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    text
+}
+
+/// The contents of the string literals in an expression.
+pub(crate) fn literals(expression: &str) -> impl Iterator<Item = &str> {
+    let all = pattern!(r#""[^"\n]*"|'[^'\n]*'|`[^`\n]*`"#).find_iter(expression);
+    all.map(|literal| literal.as_str().trim_matches(['"', '\'', '`']))
+}

@@ -1,0 +1,3 @@
+//! The plan for a project: its draft, and the rules that apply to it.
+
+pub(crate) mod draft;

@@ -1,0 +1,527 @@
+//! A draft of a manifest, in which each part knows the file that it comes from.
+
+pub(crate) mod database;
+mod member;
+pub(crate) mod plan;
+pub(crate) mod write;
+
+use std::collections::BTreeMap;
+
+use common::application::keep::KeptPath;
+use common::credentials::default_variables;
+use common::manifest::{runtime, variable_name};
+use common::secret::SecretFormat;
+use serde_json::Value;
+
+use crate::{ComposeSettings, DetectedProject, Existing, Needs, Unknown};
+use database::Database;
+
+/// The draft.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    pub(crate) name: String,
+    /// The directory of the package, if programs expect a certain one.
+    pub(crate) home: Option<String>,
+    /// The paths that persist, each with the file that it comes from.
+    pub(crate) keep: Vec<(KeptPath, String)>,
+    /// The language for building, and for running unless a process has its own.
+    pub(crate) language: Option<Language>,
+    /// The tools that come from toolchains, by their names.
+    pub(crate) tools: BTreeMap<&'static str, DraftTool>,
+    /// The program that runs the scripts of `package.json`.
+    pub(crate) package_manager: &'static str,
+    /// The build commands.
+    pub(crate) prepare: Vec<Command>,
+    /// The build commands of another platform's file, until the language has given them their place.
+    pub(crate) declared_build: Vec<Command>,
+    /// That file.
+    pub(crate) platform_file: Option<&'static str>,
+    /// The absolute paths of the disks that it declares.
+    pub(crate) disks: Vec<String>,
+    /// The directory of a workspace's member, with a slash at its end; empty for a whole project.
+    pub(crate) prefix: String,
+    /// True if the needs were worked out for each member of a workspace.
+    pub(crate) has_members: bool,
+    /// Commands that run once before a version becomes current.
+    pub(crate) release: Vec<Command>,
+    /// The processes.
+    pub(crate) processes: Vec<Process>,
+    /// The databases.
+    pub(crate) databases: Vec<Database>,
+    /// The Debian packages, each with the file that it comes from.
+    pub(crate) apt: BTreeMap<String, String>,
+    /// The type whose program runs once before a version becomes current.
+    pub(crate) release_type: Option<String>,
+    /// The settings that a compose file needs.
+    pub(crate) settings: ComposeSettings,
+    /// The secrets that the cluster generates.
+    pub(crate) secrets: BTreeMap<String, SecretFormat>,
+    /// The variables that must be generated or asked for.
+    pub(crate) needs: Needs,
+    /// Conclusions that no other field shows, each after its place.
+    conclusions: Vec<(String, String)>,
+    /// True if a `Dockerfile` was carried over completely.
+    pub(crate) is_translated: bool,
+    /// Variables for all processes.
+    pub(crate) env: BTreeMap<String, String>,
+    /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
+    pub(crate) pending_workers: Option<(Vec<Process>, String)>,
+    /// Why the project cannot be deployed as it is.
+    pub(crate) refusal: Option<String>,
+    /// Notices about something that the application probably cannot run without.
+    warnings: Vec<String>,
+    notices: Vec<String>,
+}
+
+/// A runtime and its version.
+#[derive(Clone, Debug)]
+pub(crate) struct Language {
+    pub(crate) plugin: &'static str,
+    pub(crate) version: String,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+}
+
+/// A tool that comes from a toolchain.
+#[derive(Clone, Debug)]
+pub(crate) struct DraftTool {
+    /// A version or a range.
+    pub(crate) wanted: String,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+    /// Its line in the plan.
+    pub(crate) summary: String,
+}
+
+/// A command for a shell.
+#[derive(Clone, Debug)]
+pub(crate) struct Command {
+    pub(crate) text: String,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+    /// The text that the plan shows instead of a script of ours. If it is empty, the plan has no line.
+    pub(crate) summary: Option<&'static str>,
+    /// The member of a workspace in whose directory it runs.
+    pub(crate) directory: Option<String>,
+}
+
+/// An instance type.
+#[derive(Clone, Debug)]
+pub(crate) struct Process {
+    pub(crate) name: String,
+    pub(crate) program: Program,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+    /// The number of instances; none if only `pm scale` sets it.
+    pub(crate) quantity: Option<u32>,
+    /// True for processes that get no requests.
+    pub(crate) is_worker: bool,
+    /// The language, if it is not the project's.
+    pub(crate) language: Option<Language>,
+    /// Commands that run before each start.
+    pub(crate) startup: Vec<Command>,
+    /// Variables for this process.
+    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) crons: Vec<Cron>,
+    /// The signal that stops it, and the seconds until it is killed.
+    pub(crate) stop: Option<(String, u32)>,
+    /// Other keys of the type.
+    pub(crate) keys: Keys,
+}
+
+/// Keys of a manifest with their values.
+pub(crate) type Keys = BTreeMap<&'static str, Value>;
+
+/// A command on a schedule.
+#[derive(Clone, Debug)]
+pub(crate) struct Cron {
+    pub(crate) runspec: String,
+    pub(crate) command: String,
+    /// The file that it comes from.
+    pub(crate) reason: String,
+}
+
+/// The program of a process.
+#[derive(Clone, Debug)]
+pub(crate) enum Program {
+    /// A command for a shell.
+    Shell(String),
+    /// No program: the files in this directory are served.
+    Files(String),
+    /// No program: PHP serves the pages in this directory.
+    Pages(String),
+    /// An image, with the parameters of its runtime.
+    Image(Keys),
+}
+
+/// The placeholder for the application's name in notices.
+const APP: &str = "APP";
+
+/// The command for a server that is only known after the build, which writes this script.
+pub(crate) const BUILT_SERVER: &str = "sh .server/start";
+
+/// The ending of a guess in the plan.
+const GUESS: &str = " (a guess)";
+
+/// The instance type that gets the requests.
+pub(crate) const WEB: &str = "web";
+
+impl Process {
+    /// A type with defaults for everything else.
+    pub(crate) fn new(name: &str, program: Program, reason: &str) -> Self {
+        Self {
+            name: label(name),
+            program,
+            reason: reason.to_owned(),
+            quantity: None,
+            is_worker: false,
+            language: None,
+            startup: Vec::new(),
+            env: BTreeMap::new(),
+            crons: Vec::new(),
+            stop: None,
+            keys: Keys::new(),
+        }
+    }
+
+    /// Adds a command that runs before each start.
+    pub(crate) fn startup(&mut self, text: impl Into<String>, reason: &str) {
+        self.startup.push(Command::new(text, reason));
+    }
+}
+
+impl Command {
+    /// A script of ours, which the plan shows as `summary`.
+    pub(crate) fn script(text: String, reason: &str, summary: &'static str) -> Self {
+        Self {
+            summary: Some(summary),
+            ..Self::new(text, reason)
+        }
+    }
+
+    pub(crate) fn new(text: impl Into<String>, reason: &str) -> Self {
+        Self {
+            summary: None,
+            directory: None,
+            text: text.into(),
+            reason: reason.to_owned(),
+        }
+    }
+}
+
+impl Language {
+    pub(crate) fn new(plugin: &'static str, version: impl Into<String>, reason: &str) -> Self {
+        Self {
+            plugin,
+            version: version.into(),
+            reason: reason.to_owned(),
+        }
+    }
+
+    /// The newest version that a node has.
+    pub(crate) fn latest(plugin: &'static str, reason: &str) -> Self {
+        Self::new(plugin, runtime::LATEST, reason)
+    }
+}
+
+impl Draft {
+    pub(crate) fn new(name: &str) -> Self {
+        Self {
+            name: sanitize_name(name),
+            home: None,
+            keep: Vec::new(),
+            language: None,
+            tools: BTreeMap::new(),
+            package_manager: "npm",
+            prepare: Vec::new(),
+            declared_build: Vec::new(),
+            platform_file: None,
+            disks: Vec::new(),
+            prefix: String::new(),
+            has_members: false,
+            release: Vec::new(),
+            processes: Vec::new(),
+            databases: Vec::new(),
+            apt: BTreeMap::new(),
+            release_type: None,
+            settings: ComposeSettings::default(),
+            secrets: BTreeMap::new(),
+            needs: Needs::default(),
+            conclusions: Vec::new(),
+            is_translated: false,
+            env: BTreeMap::new(),
+            pending_workers: None,
+            refusal: None,
+            warnings: Vec::new(),
+            notices: Vec::new(),
+        }
+    }
+
+    /// Adds a notice about something that is not carried over, or must still be done. `APP` is replaced with the
+    /// application's name.
+    pub(crate) fn notice(&mut self, text: impl Into<String>) {
+        let text = text.into();
+        if !self.notices.contains(&text) {
+            self.notices.push(text);
+        }
+    }
+
+    /// Adds a notice about something that the application probably cannot run without. These are printed first.
+    pub(crate) fn warn(&mut self, text: String) {
+        if !self.warnings.contains(&text) {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Warns that a file cannot be read. That is also the error if no other file says what to run.
+    pub(crate) fn leave_out(&mut self, reason: String) {
+        self.warn(format!("{reason}, so the file is left out"));
+        self.pending_workers.get_or_insert((Vec::new(), reason));
+    }
+
+    /// Ends the recognition with an error. The first one counts.
+    pub(crate) fn refuse(&mut self, reason: String) {
+        self.refusal.get_or_insert(reason);
+    }
+
+    /// Makes the build stop with advice if the node lacks a program that is not a runtime.
+    pub(crate) fn require(&mut self, program: &str, installation: &str, reason: &str) {
+        let advice = format!("{program} is not installed on this node: it needs {installation}");
+        self.arrange(
+            format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
+            reason,
+        );
+    }
+
+    /// Rewrites a command of ours for the project's package manager. npm refuses to run in projects that name another.
+    pub(crate) fn with_package_manager(&self, command: &str) -> String {
+        let manager = self.package_manager;
+        match command.split_once(' ') {
+            _ if manager == "npm" => command.to_owned(),
+            Some(("npm", "start")) => format!("{manager} run start"),
+            Some(("npm", rest)) if rest.starts_with("run ") => format!("{manager} {rest}"),
+            // The programs of packages are in the `PATH`.
+            Some(("npx", rest)) if !rest.starts_with('-') => rest.to_owned(),
+            Some(_) | None => command.to_owned(),
+        }
+    }
+
+    /// Adds a build command.
+    pub(crate) fn prepare(&mut self, text: impl Into<String>, reason: &str) {
+        self.prepare.push(Command::new(text, reason));
+    }
+
+    /// Adds the build commands of another platform's file. Returns false if there are none.
+    pub(crate) fn build_as_declared(&mut self) -> bool {
+        let has_commands = !self.declared_build.is_empty();
+        self.prepare.append(&mut self.declared_build);
+        has_commands
+    }
+
+    /// Adds a build command of ours, which the plan shows as `summary`.
+    pub(crate) fn script(&mut self, text: impl Into<String>, reason: &str, summary: &'static str) {
+        self.prepare
+            .push(Command::script(text.into(), reason, summary));
+    }
+
+    /// Adds a build command of ours that a person need not check, such as one that moves files. The plan leaves it out.
+    pub(crate) fn arrange(&mut self, text: impl Into<String>, reason: &str) {
+        self.script(text, reason, "");
+    }
+
+    /// Adds such a command before all others, unless there is the same one.
+    pub(crate) fn prepare_first(&mut self, text: String, reason: &str) {
+        if self.prepare.iter().all(|known| known.text != text) {
+            self.prepare.insert(0, Command::script(text, reason, ""));
+        }
+    }
+
+    /// Adds a line to the plan.
+    pub(crate) fn explain(&mut self, place: &str, conclusion: String) {
+        if self
+            .conclusions
+            .iter()
+            .all(|(_, known)| *known != conclusion)
+        {
+            self.conclusions.push((place.to_owned(), conclusion));
+        }
+    }
+
+    /// Adds a line to the plan that only patterns in the code support.
+    pub(crate) fn guess(&mut self, place: &str, conclusion: &str) {
+        self.explain(place, format!("{conclusion}{GUESS}"));
+    }
+
+    /// Changes the lines of the plan with a variable's guessed value.
+    pub(crate) fn correct(&mut self, name: &str, value: &str) {
+        let start = format!("{name} is `");
+        for (_, conclusion) in &mut self.conclusions {
+            if conclusion.starts_with(&start) {
+                *conclusion = format!("{start}{value}`{GUESS}");
+            }
+        }
+    }
+
+    /// Removes the value that other files gave a variable.
+    pub(crate) fn unset(&mut self, name: &str) {
+        let processes = self.processes.iter_mut().map(|process| &mut process.env);
+        for env in processes.chain([&mut self.env]) {
+            env.remove(name);
+        }
+        let advice = format!("`pm env set {APP} {name}`");
+        self.warnings.retain(|warning| !warning.contains(&advice));
+    }
+
+    /// Sets a variable, replacing its value from other files.
+    pub(crate) fn replace(&mut self, name: &str, value: impl Into<String>) {
+        self.unset(name);
+        self.set(name, value);
+    }
+
+    /// True if a file has given a variable a value.
+    pub(crate) fn has_variable(&self, name: &str) -> bool {
+        let processes = self.processes.iter().map(|process| &process.env);
+        let databases = self.databases.iter().map(|database| &database.env);
+        processes
+            .chain(databases)
+            .chain([&self.env])
+            .any(|env| env.contains_key(name))
+    }
+
+    /// True if the project runs as an image.
+    pub(crate) fn is_image(&self) -> bool {
+        self.processes
+            .iter()
+            .any(|process| matches!(process.program, Program::Image(_)))
+    }
+
+    /// Keeps a path, unless it is outside of the application's directory.
+    pub(crate) fn keep(&mut self, path: &str, reason: &str) {
+        if let Ok(path) = KeptPath::try_from(path.to_owned())
+            && self.keep.iter().all(|(known, _)| !known.covers(&path))
+        {
+            self.keep.push((path, reason.to_owned()));
+        }
+    }
+
+    /// Leaves out the guessed paths that the application has turned out not to use, and records the others.
+    pub(crate) fn check_guessed_paths(&mut self, existing: &Existing) {
+        self.keep
+            .retain(|(path, place)| !plan::is_guess(place) || !existing.has_replaced(path.path()));
+        let guessed = self.keep.iter().filter(|(_, place)| plan::is_guess(place));
+        self.needs
+            .guessed_paths
+            .extend(guessed.map(|(path, _)| path.path().display().to_string()));
+    }
+
+    /// Sets a variable for all processes.
+    pub(crate) fn set(&mut self, name: &str, value: impl Into<String>) {
+        self.env.insert(name.to_owned(), value.into());
+    }
+
+    /// Adds the type that gets the requests, unless there is one.
+    pub(crate) fn serve(&mut self, program: Program, reason: &str) {
+        if self.processes.iter().all(|process| process.name != WEB) {
+            self.processes.push(Process::new(WEB, program, reason));
+        }
+    }
+
+    /// True if no file has named a process so far.
+    pub(crate) fn has_no_processes(&self) -> bool {
+        self.processes.is_empty()
+    }
+
+    /// Removes the questions for declared variables that have got a value since.
+    fn remove_provided(&mut self) {
+        let is_of_database = |name: &str| {
+            self.databases.iter().any(|database| {
+                database.env.contains_key(name)
+                    || default_variables(database.plugin).any(|usual| usual == name)
+            })
+        };
+        let Needs {
+            required,
+            generated,
+            ..
+        } = &mut self.needs;
+        required.retain(|name, _| {
+            !(is_of_database(name) || generated.contains_key(name) || self.env.contains_key(name))
+        });
+    }
+
+    /// Writes the manifest.
+    pub(crate) fn finish(mut self) -> DetectedProject {
+        database::finalize(&mut self);
+        self.remove_provided();
+        let processes = self.processes.iter_mut().map(|process| &mut process.env);
+        let mut refused = Vec::new();
+        for env in processes.chain([&mut self.env]) {
+            // The platform sets these itself.
+            env.retain(|name, _| name != "PORT" && !name.starts_with("PM_"));
+            env.retain(|name, _| {
+                let is_valid = variable_name(name).is_ok();
+                refused.extend((!is_valid).then(|| name.clone()));
+                is_valid
+            });
+        }
+        for name in refused {
+            self.notice(format!(
+                "`{name}` is not a valid name for a variable, and is left out"
+            ));
+        }
+        let sleeping = self.processes.iter();
+        let sleeping = sleeping.filter(|process| {
+            process.is_worker
+                && process.quantity == Some(0)
+                && self.release_type.as_ref() != Some(&process.name)
+        });
+        let sleeping: Vec<String> = sleeping.map(|one| format!("{}=1", one.name)).collect();
+        if !sleeping.is_empty() {
+            self.notice(format!(
+                "the other processes do not run until you set their number: `pm scale APP {}`",
+                sleeping.join(" ")
+            ));
+        }
+        DetectedProject {
+            plan: self.plan(),
+            manifest: write::manifest(&self),
+            settings: self.settings,
+            needs: self.needs,
+        }
+    }
+}
+
+/// Refuses types whose names differed only in case or underscores.
+pub(crate) fn check_names(draft: &Draft) -> Result<(), Unknown> {
+    let mut types = draft.processes.iter().enumerate();
+    let equal = types.find_map(|(index, process)| {
+        let mut others = draft.processes.iter().take(index);
+        Some((others.find(|other| other.name == process.name)?, process))
+    });
+    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.reason, second.reason, first.name))))
+}
+
+/// Converts a name to one that is valid for an application.
+fn sanitize_name(name: &str) -> String {
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.');
+    let name: String = name
+        .chars()
+        .map(|character| {
+            if is_allowed(character) {
+                character
+            } else {
+                '-'
+            }
+        })
+        .collect();
+    match name.trim_matches(['-', '.']) {
+        "" => "application".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
+/// Converts a name to one that is valid for an instance type, which is part of a hostname.
+pub(crate) fn label(name: &str) -> String {
+    sanitize_name(&name.to_ascii_lowercase().replace('.', "-"))
+}

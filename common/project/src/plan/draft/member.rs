@@ -1,0 +1,124 @@
+//! Joins the draft of a workspace's member with that of the whole workspace.
+
+use common::launch::quoted;
+use serde_json::Value;
+
+use super::{Command, Draft, Program};
+use crate::plan::draft::write::with_exec;
+
+/// Makes the programs of a member's own packages available in its directory.
+pub(super) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
+
+impl Draft {
+    /// Adds the tools and the build of a directory. If that fails, the rest of the build continues.
+    pub(crate) fn add_optional_build(&mut self, directory: &str, part: Self) {
+        for (name, mut tool) in part.tools {
+            tool.reason = format!("{directory}/{}", tool.reason);
+            self.tools.entry(name).or_insert(tool);
+        }
+        let steps: Vec<String> = part
+            .prepare
+            .iter()
+            .map(|command| format!("{{ {}\n}}", command.text))
+            .collect();
+        if !steps.is_empty() {
+            let warning = quoted(&format!(
+                "could not build {directory}: pages may lack style sheets or scripts"
+            ));
+            let text = format!(
+                "(cd ./{} && {}) || echo {warning}",
+                quoted(directory),
+                steps.join(" && ")
+            );
+            self.script(
+                text,
+                &format!("{directory}/package.json"),
+                "its script `build`",
+            );
+        }
+    }
+
+    /// Adds the draft of the member in a directory.
+    pub(crate) fn add_member(&mut self, directory: &str, member: Self) {
+        let below = |path: &str| format!("{directory}/{path}");
+        let moved = |command: Command| Command {
+            reason: below(&command.reason),
+            directory: Some(directory.to_owned()),
+            ..command
+        };
+        self.prepare.extend(member.prepare.into_iter().map(moved));
+        self.release.extend(member.release.into_iter().map(moved));
+        // The build and the release commands get the first value of a variable.
+        let (mut own, mut shared) = (member.env.clone(), member.env);
+        own.retain(|name, value| self.env.get(name).is_some_and(|other| other != value));
+        shared.append(&mut self.env);
+        self.env = shared;
+        for mut process in member.processes {
+            process.reason = below(&process.reason);
+            process.env.extend(own.clone());
+            match &mut process.program {
+                Program::Shell(command) => {
+                    *command = format!("{OWN_PROGRAMS}{}", with_exec(command));
+                    process.keys.insert("directory", directory.into());
+                    let served = process
+                        .keys
+                        .get_mut("static")
+                        .and_then(Value::as_object_mut);
+                    for root in served.into_iter().flat_map(|served| served.values_mut()) {
+                        *root = below(root.as_str().unwrap_or_default()).into();
+                    }
+                }
+                Program::Files(root) | Program::Pages(root) => *root = below(root),
+                Program::Image(_) => {}
+            }
+            self.processes.push(process);
+        }
+        for mut database in member.databases {
+            database.reason = below(&database.reason);
+            match self
+                .databases
+                .iter_mut()
+                .find(|other| other.plugin == database.plugin)
+            {
+                Some(same) => {
+                    same.env.extend(database.env);
+                    same.is_used = true;
+                }
+                None => self.databases.push(database),
+            }
+        }
+        for (path, reason) in &member.keep {
+            self.keep(&below(&path.to_string()), &below(reason));
+        }
+        self.needs.generated.extend(member.needs.generated);
+        let required = member.needs.required.into_iter();
+        self.needs
+            .required
+            .extend(required.map(|(name, place)| (name, below(&place))));
+        self.needs.hides_its_files |= member.needs.hides_its_files;
+        self.needs.may_create_database |= member.needs.may_create_database;
+        for (place, conclusion) in member.conclusions {
+            self.explain(&below(&place), conclusion);
+        }
+        let located = |text: String| format!("in {directory}: {text}");
+        self.warnings
+            .extend(member.warnings.into_iter().map(located));
+        self.notices.extend(member.notices.into_iter().map(located));
+    }
+}
+
+impl Command {
+    /// The text for a script that starts at the top of the package.
+    pub(super) fn located(&self) -> String {
+        self.directory.as_ref().map_or_else(
+            || self.text.clone(),
+            |directory| {
+                format!(
+                    "(cd ./{}; {OWN_PROGRAMS}{}\n)",
+                    quoted(directory),
+                    self.text
+                )
+            },
+        )
+    }
+}

@@ -1,0 +1,97 @@
+//! Crontabs, which hooks installed on older platforms.
+
+use common::cron::Schedule;
+
+use crate::Source;
+use crate::plan::draft::{Cron, Draft, Process};
+
+/// Adds the crons that a hook installs with `crontab FILE`. `base` is the directory in which the hook runs, relative
+/// to the source.
+pub(crate) fn add(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    process: &mut Process,
+    hook: &str,
+    base: &str,
+) {
+    let text = source.text(hook).unwrap_or_default();
+    let files = text.lines().filter_map(|line| {
+        let line = line.trim();
+        let (before, after) = line.split_once("crontab ")?;
+        let is_comment = before.trim_start().starts_with('#');
+        (!is_comment).then(|| {
+            after
+                .trim_start()
+                .split([' ', '\t', ';', '&', '|', ')', '>'])
+                .next()
+                .unwrap_or_default()
+                .trim_matches(['"', '\''])
+        })
+    });
+    for file in files {
+        // The usual paths of the source.
+        let name = [
+            "~/current/",
+            "/home/dotcloud/current/",
+            "/app/current/",
+            "./",
+        ]
+        .iter()
+        .find_map(|prefix| file.strip_prefix(prefix))
+        .unwrap_or(file);
+        let path = format!("{base}{name}");
+        match source.text(&path) {
+            Some(text) => {
+                read(&path, &text, draft, process);
+                // The crontab is not used where instances run, but the hook must not fail.
+                process.startup("crontab() { :; }; export -f crontab", hook);
+            }
+            None => draft.notice(format!(
+                "{hook} installs the crontab `{file}`, which does not exist: write `crons` in the manifest"
+            )),
+        }
+    }
+}
+
+fn read(file: &str, text: &str, draft: &mut Draft, process: &mut Process) {
+    for (number, line) in (1..).zip(text.lines()) {
+        let (line, reason) = (line.trim(), format!("{file}:{number}"));
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let fields = if line.starts_with('@') { 1 } else { 5 };
+        let Some((runspec, command)) = split(line, fields) else {
+            // MAILTO, PATH and the like. Output is kept anyway, and commands get the variables of their type.
+            draft.notice(format!("{reason}: `{line}` is not carried over"));
+            continue;
+        };
+        if Schedule::parse(&runspec).is_err() {
+            draft.notice(format!(
+                "{reason}: `{runspec}` is not a schedule here; put commands that run at each start under `startup`"
+            ));
+            continue;
+        }
+        // An unescaped percent sign ended the command, and began its standard input.
+        let command = command.replace(r"\%", "%");
+        process.crons.push(Cron {
+            runspec,
+            command,
+            reason,
+        });
+    }
+}
+
+/// Splits a line into its fields and the rest.
+fn split(line: &str, fields: usize) -> Option<(String, &str)> {
+    let mut rest = line;
+    let mut runspec = Vec::new();
+    for _ in 0..fields {
+        let (field, after) = rest.split_once([' ', '\t'])?;
+        if field.contains('=') {
+            return None;
+        }
+        runspec.push(field);
+        rest = after.trim_start();
+    }
+    Some((runspec.join(" "), rest))
+}

@@ -1,0 +1,164 @@
+//! The files in which a project declares its commands, variables, databases and disks for another platform.
+//!
+//! Each platform has a file here, and a line in `PLATFORMS`. They apply to images and to the builds of languages alike.
+
+pub(crate) mod fly;
+mod railway;
+mod render;
+
+use common::application::image::absolute_path;
+use common::launch::quoted;
+
+use crate::Source;
+use crate::pattern::{capture, pattern};
+use crate::plan::draft::{Command, Draft, Keys, Program};
+
+/// Adds the content of a platform's file.
+type Reader = fn(&Source<'_>, &mut Draft);
+
+/// The files, in the order in which they count.
+const PLATFORMS: [(&str, Reader); 3] = [
+    (fly::FILE, fly::add),
+    (render::FILE, render::add),
+    (railway::FILE, railway::add),
+];
+/// The directories in which these platforms have a project's code.
+const CODE_DIRECTORIES: [&str; 2] = ["/opt/render/project/src/", "/app/"];
+/// The directory of the package that stands in for a disk outside of it.
+const DISK: &str = "disk";
+
+/// Adds the first of these files that the project has.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
+    let is_read = |file: &str| source.has(file) && (file == fly::FILE || source.has_current_plan());
+    if let Some((file, add)) = PLATFORMS.into_iter().find(|(file, _)| is_read(file)) {
+        draft.platform_file = Some(file);
+        add(source, draft);
+    }
+}
+
+/// Adds the variables, databases and disks of such a file. The commands of the Procfile stay.
+pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
+    if !source.has_current_plan() {
+        return;
+    }
+    let (mut processes, release) = (draft.processes.clone(), draft.release.clone());
+    add(source, draft);
+    for process in &mut processes {
+        let mut declared = draft.processes.iter();
+        if let Some(same) = declared.rfind(|declared| declared.name == process.name) {
+            process.env.extend(same.env.clone());
+        }
+    }
+    draft.processes = processes;
+    if !release.is_empty() {
+        draft.release = release;
+    }
+}
+
+/// The parameters of the project's image, if it is built as one.
+fn image_of(draft: &Draft) -> Option<Keys> {
+    draft
+        .processes
+        .iter()
+        .find_map(|process| match &process.program {
+            Program::Image(keys) => Some(keys.clone()),
+            Program::Shell(_) | Program::Files(_) | Program::Pages(_) => None,
+        })
+}
+
+/// The program for a declared command. An image gets a shell only if the command needs one.
+fn program(image: Option<&Keys>, command: &str) -> Program {
+    let Some(mut keys) = image.cloned() else {
+        return Program::Shell(command.to_owned());
+    };
+    let command = if command.contains(['$', '&', ';', '|', '>', '*', '\n']) {
+        format!("sh -c {}", quoted(command))
+    } else {
+        command.to_owned()
+    };
+    keys.insert("launch_command", command.replace('%', "%%").into());
+    Program::Image(keys)
+}
+
+/// Keeps the files of a disk. Without an image, a disk outside of the project moves into it, with its variables.
+fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
+    let Some(path) = absolute_path(path) else {
+        return draft.warn(format!(
+            "{reason}: the disk at `{path:.80}` is left out, because that is not an absolute path"
+        ));
+    };
+    draft.disks.push(path.clone());
+    if draft.is_image() {
+        return draft.explain(reason, format!("the application stores data in `{path}`"));
+    }
+    if let Some(inside) = CODE_DIRECTORIES
+        .iter()
+        .find_map(|top| path.strip_prefix(top))
+    {
+        draft.keep(&format!("{inside}/"), reason);
+        return move_variables(&path, inside, draft);
+    }
+    draft.keep(DISK, reason);
+    move_variables(&path, DISK, draft);
+    draft.notice(format!("{reason}: the disk is in `{DISK}` of the application's directory, not in {path}: variables follow it, but paths in the code do not"));
+}
+
+/// Makes the variables that name a disk name a directory of the package.
+fn move_variables(disk: &str, directory: &str, draft: &mut Draft) {
+    let home = draft.home.as_deref().unwrap_or("/app");
+    let of_processes = draft
+        .processes
+        .iter_mut()
+        .flat_map(|process| process.env.values_mut());
+    for value in draft.env.values_mut().chain(of_processes) {
+        if let Some((before, after)) = value.split_once(disk)
+            && pattern!(r"^([\w+]+:/*)?$").is_match(before)
+            && (after.is_empty() || after.starts_with('/'))
+        {
+            *value = format!("{before}{home}/{directory}{after}");
+        }
+    }
+}
+
+/// Adds a build command. Its steps that install packages are ours already, and migrations must wait for the release.
+fn add_build(source: &Source<'_>, command: &str, reason: &str, draft: &mut Draft) {
+    let is_ours = pattern!(
+        r"^(npm (ci|install|i)|yarn( install)?|pnpm (i|install)|bun install|(python3? -m )?pip3? install (-r \S+|(-U|--upgrade) pip|\.)|poetry install|uv sync|bundle install|corepack .*|python3? manage\.py collectstatic)( --?[\w=-]+)*$"
+    );
+    let migrates = pattern!(r"\s(db:)?migrate(\s|:|$)|db:prepare|db (push|upgrade)");
+    // Steps can only be taken apart if none depends on the shell's state.
+    let is_plain = !pattern!(r#"['"|(]|\b(cd|export|if|for)\b"#).is_match(command);
+    let steps: Vec<&str> = if is_plain {
+        pattern!(r"&&|;|\n").split(command).collect()
+    } else {
+        vec![command]
+    };
+    for step in steps
+        .into_iter()
+        .map(str::trim)
+        .filter(|step| !step.is_empty() && !is_ours.is_match(step))
+    {
+        let script = capture(pattern!(r"^(?:(?:ba)?sh )?(?:\./)?([\w/.-]+\.sh)$"), step);
+        let text = script.and_then(|file| source.text(file));
+        let command = script.map_or_else(|| step.to_owned(), |file| format!("bash {file}"));
+        // Several services often have the same build.
+        if draft
+            .declared_build
+            .iter()
+            .chain(&draft.release)
+            .any(|known| known.text == command)
+        {
+            continue;
+        }
+        if text.is_some_and(|text| migrates.is_match(&text)) || !is_plain && migrates.is_match(step)
+        {
+            draft.notice(format!(
+                "{reason}: `{step}` is left out, because a build must not migrate the database"
+            ));
+        } else if migrates.is_match(step) {
+            draft.release.push(Command::new(step, reason));
+        } else {
+            draft.declared_build.push(Command::new(command, reason));
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! `thirty.ini`: an application of 30loops, with its source in `/app/current`, next to its packages and variables.
+
+use common::launch::quoted;
+use common::manifest::runtime;
+use common::suggestions::{LINK_MEDIA, MEDIA};
+use serde_json::json;
+
+use crate::plan::draft::database::Database;
+use crate::plan::draft::write::with_exec;
+use crate::plan::draft::{Command, Draft, Language, Process, Program};
+use crate::platforms::crontab;
+use crate::platforms::dotcloud::move_source;
+use crate::platforms::ini::{self, Entry};
+use crate::{Source, Unknown};
+
+pub(crate) const FILE: &str = "thirty.ini";
+/// The files with the variables, in the formats that programs of that time read.
+const VARIABLES: &str = "environment_file conf/environment.conf conf/environment.json";
+const REQUIREMENTS: &str = "requirements.txt";
+
+/// The supported keys. Others are reported.
+const KEYS: [(&str, &str); 13] = [
+    ("environment", "root"),
+    ("environment", "requirements"),
+    ("environment", "systempackages"),
+    ("environment", "gunicorn"),
+    ("environment", "nginx"),
+    ("environment", "variant"),
+    ("environment", "python_version"),
+    ("wsgi", "entrypoint"),
+    ("django", "settings"),
+    ("app:processes", ""),
+    ("processes", ""),
+    ("worker:processes", ""),
+    ("variables", ""),
+];
+
+/// A parsed file.
+struct Configuration {
+    entries: Vec<Entry>,
+    /// The path below the source, as a prefix: empty, or `…/`.
+    base: String,
+    /// The absolute path of that directory.
+    root: String,
+}
+
+/// Adds the content of a `thirty.ini`; returns false if there is none.
+///
+/// # Errors
+/// What 30loops itself would have refused.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknown> {
+    let Some(text) = source.text(FILE) else {
+        return Ok(false);
+    };
+    let (entries, invalid_lines) = ini::read(&text);
+    if let Some(line) = invalid_lines.first() {
+        return Err(Unknown(format!(
+            "{FILE}:{line}: expected a line such as `root = .` or `[environment]`"
+        )));
+    }
+    let configuration = Configuration::of(entries);
+    configuration.warn_unsupported(source, draft);
+    move_source(draft, "current", FILE);
+    let server = configuration.server(source, draft)?;
+    configuration.add_python(source, draft, server.as_ref());
+    configuration.set_variables(draft);
+    configuration.add_processes(draft, server);
+    configuration.add_hooks(source, draft);
+    match draft.has_no_processes() {
+        true => Err(Unknown(format!(
+            "{FILE} names no program, and no other file does: add a line such as `[wsgi] entrypoint = module:callable`"
+        ))),
+        false => Ok(true),
+    }
+}
+
+impl Configuration {
+    fn of(entries: Vec<Entry>) -> Self {
+        let mut configuration = Self {
+            entries,
+            base: String::new(),
+            root: String::new(),
+        };
+        let root = configuration.get("environment", "root").unwrap_or_default();
+        let parts = root
+            .split('/')
+            .filter(|part| !["", ".", ".."].contains(part));
+        configuration.base = parts.map(|part| format!("{part}/")).collect();
+        let root = format!("/app/current/{}", configuration.base);
+        configuration.root = root.trim_end_matches('/').to_owned();
+        configuration
+    }
+
+    /// If a key is repeated, the last value is used.
+    fn get(&self, section: &str, name: &str) -> Option<String> {
+        let mut entries = self
+            .entries
+            .iter()
+            .rev()
+            .filter(|entry| entry.is(section, name));
+        entries.next().map(|entry| entry.value.trim().to_owned())
+    }
+
+    fn is_off(&self, name: &str) -> bool {
+        self.get("environment", name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("false"))
+    }
+
+    /// Reports what is not carried over.
+    fn warn_unsupported(&self, source: &Source<'_>, draft: &mut Draft) {
+        for entry in &self.entries {
+            let location = format!("{FILE}:{}", entry.line);
+            if entry.is("environment", "systempackages") {
+                for package in entry
+                    .value
+                    .split([',', ' '])
+                    .filter(|name| !name.is_empty())
+                {
+                    crate::platforms::apt::add(package, &location, source, draft);
+                }
+            } else if entry.is("environment", "python_version") {
+                draft.notice(format!(
+                    "{location}: the newest Python on the nodes is used instead of {}, so old code may need changes",
+                    entry.value
+                ));
+            } else if entry.is("django", "inject_db") {
+                if !entry.value.trim().eq_ignore_ascii_case("false") {
+                    add_database(&location, draft);
+                }
+            } else if !KEYS.iter().any(|(section, name)| {
+                entry.section == *section && (name.is_empty() || entry.is(section, name))
+            }) {
+                draft.notice(format!("{location}: `{}` is not carried over", entry.name));
+            }
+        }
+    }
+
+    /// The web server, which the file does not name.
+    fn server(&self, source: &Source<'_>, draft: &mut Draft) -> Result<Option<Program>, Unknown> {
+        let has = |file: &str| source.has(&format!("{}{file}", self.base));
+        let wsgi = self.get("wsgi", "entrypoint");
+        let settings = self.get("django", "settings");
+        if self.is_off("gunicorn") {
+            return Ok(None);
+        }
+        if let Some(entry) = wsgi {
+            if settings.is_some() {
+                draft.notice(format!(
+                    "{FILE} has both [wsgi] and [django]: the entry point is used"
+                ));
+            }
+            if !entry.contains(':') {
+                return Err(Unknown(format!(
+                    "{FILE}: `{entry}` is not an entry point such as `module:callable`"
+                )));
+            }
+            return Ok(Some(self.gunicorn(&entry)));
+        }
+        if let Some(settings) = settings {
+            draft.set("DJANGO_SETTINGS_MODULE", settings);
+            return Ok(Some(self.gunicorn(DJANGO)));
+        }
+        let directory = self.root.trim_start_matches("/app/").to_owned();
+        Ok(
+            if has("index.php") || self.get("environment", "variant").as_deref() == Some("php") {
+                Some(Program::Pages(directory))
+            } else if has("index.html") {
+                Some(Program::Files(directory))
+            } else {
+                None
+            },
+        )
+    }
+
+    fn gunicorn(&self, application: &str) -> Program {
+        let (root, application) = (quoted(&self.root), quoted(application));
+        Program::Shell(format!(
+            "cd {root} && exec gunicorn --preload -b 0.0.0.0:$PORT {application}"
+        ))
+    }
+
+    /// All applications except PHP and static files had a Python environment. Those for Node.js do not need it.
+    fn add_python(&self, source: &Source<'_>, draft: &mut Draft, server: Option<&Program>) {
+        let runs_php = self
+            .entries
+            .iter()
+            .any(|entry| entry.value.contains("php-fpm"));
+        let has_node = [self.base.as_str(), ""]
+            .iter()
+            .any(|base| source.has(&format!("{base}package.json")));
+        let has_python = server.is_some()
+            || source.has(REQUIREMENTS)
+            || self.get("environment", "requirements").is_some();
+        if runs_php
+            || has_node && !has_python
+            || matches!(server, Some(Program::Pages(_) | Program::Files(_)))
+        {
+            return;
+        }
+        draft.language = Some(Language::latest(runtime::PYTHON, FILE));
+        draft.arrange("python3 -m venv .venv && ln -s .venv env", FILE);
+        let default = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
+        let file = self.get("environment", "requirements").or_else(default);
+        let file = file.map(|file| format!(" -r {}", quoted(&format!("current/{file}"))));
+        let server = server.map(|_| " gunicorn".to_owned());
+        let packages: String = server.into_iter().chain(file).collect();
+        if !packages.is_empty() {
+            draft.prepare(format!(".venv/bin/pip install{packages}"), FILE);
+        }
+    }
+
+    fn set_variables(&self, draft: &mut Draft) {
+        let built_in = [
+            ("PROJECT_ROOT", self.root.as_str()),
+            ("DJANGO_ROOT", &self.root),
+            ("VIRTUAL_ENV", "/app/env"),
+            ("STATIC_ROOT", "/app/static"),
+            ("MEDIA_ROOT", "/app/media"),
+        ];
+        for (name, value) in built_in {
+            draft.set(name, value);
+        }
+        for entry in self
+            .entries
+            .iter()
+            .filter(|entry| entry.section == "variables")
+        {
+            let value = entry.value.trim_matches('"').replace("$HOME", "/app");
+            let value = built_in.iter().fold(value, |value, (name, built_in)| {
+                value.replace(&format!("${name}"), built_in)
+            });
+            // Keeps the system's directories in the path.
+            let rest = if entry.name == "PATH" {
+                ":/usr/local/bin:/usr/bin:/bin"
+            } else {
+                ""
+            };
+            draft.set(&entry.name, format!("{value}{rest}"));
+        }
+    }
+
+    fn add_processes(&self, draft: &mut Draft, server: Option<Program>) {
+        let sections = ["app:processes", "processes", "worker:processes"];
+        let entries = self.entries.iter();
+        let entries: Vec<&Entry> = entries
+            .filter(|entry| sections.contains(&entry.section.as_str()))
+            .collect();
+        let is_worker = |entry: &Entry| entry.section.starts_with("worker");
+        let declares_server = |entry: &&&Entry| {
+            let command = &entry.value;
+            !is_worker(entry)
+                && (command.starts_with("gunicorn")
+                    || command.contains("php-fpm")
+                    || command.contains("PORT"))
+        };
+        // A process that declares itself the server replaces the default one.
+        let declared = entries.iter().find(declares_server);
+        let first = || entries.iter().find(|entry| !is_worker(entry));
+        let chosen = declared
+            .or_else(|| first().filter(|_| server.is_none()))
+            .copied();
+        if let Some(server) = server.filter(|_| chosen.is_none()) {
+            draft.serve(server, FILE);
+        }
+        for entry in entries {
+            let reason = format!("{FILE}:{}", entry.line);
+            let program = self.program(entry, draft);
+            if chosen.is_some_and(|chosen| chosen == entry) {
+                draft.serve(program, &reason);
+                continue;
+            }
+            let mut process = Process::new(&entry.name, program, &reason);
+            process.is_worker = true;
+            // The number of workers was set by command.
+            process.quantity = Some(u32::from(!is_worker(entry)));
+            let label = if is_worker(entry) { "worker" } else { "app" };
+            process.env.insert("LABEL".to_owned(), label.to_owned());
+            draft.processes.push(process);
+        }
+    }
+
+    fn program(&self, entry: &Entry, draft: &mut Draft) -> Program {
+        let mut words = entry.value.split_whitespace();
+        match words.next().unwrap_or_default() {
+            // It no longer exists. The web server that replaces it takes its settings.
+            "gunicorn_django" => {
+                if let Some(settings) = words.next() {
+                    draft.set("DJANGO_SETTINGS_MODULE", settings);
+                }
+                self.gunicorn(DJANGO)
+            }
+            first if first.ends_with("php-fpm") => {
+                Program::Pages(self.root.trim_start_matches("/app/").to_owned())
+            }
+            _ => Program::Shell(format!(
+                "cd {} && {}",
+                quoted(&self.root),
+                with_exec(&entry.value)
+            )),
+        }
+    }
+
+    /// `postinstall` ran for the first new instance, and `postinstall_all` for each one.
+    fn add_hooks(&self, source: &Source<'_>, draft: &mut Draft) {
+        let run = |hook: &str| {
+            Command::new(
+                format!("[ ! -x current/{hook} ] || (cd current && ./{hook})"),
+                hook,
+            )
+        };
+        let (first, each) = ("postinstall", "postinstall_all");
+        if source.has(first) {
+            draft.release = vec![Command::new(VARIABLES, FILE), run(first)];
+        }
+        // PHP and static sites had the whole root served instead.
+        let has_python = draft.language.is_some();
+        let serves_files = has_python && !self.is_off("nginx") && source.is_recent_cluster();
+        let mut processes = std::mem::take(&mut draft.processes);
+        for (index, process) in processes.iter_mut().enumerate() {
+            process.startup("mkdir -p static data", FILE);
+            process.startup(LINK_MEDIA, FILE);
+            if source.is_recent_cluster() {
+                process
+                    .keys
+                    .insert("directory", self.root.trim_start_matches("/app/").into());
+            }
+            if serves_files && !process.is_worker {
+                process
+                    .keys
+                    .insert("static", json!({"/static": "static", "/media": MEDIA}));
+            }
+            process.startup(VARIABLES, FILE);
+            for hook in [first, each].into_iter().filter(|_| index == 0) {
+                crontab::add(source, draft, process, hook, "");
+            }
+            if source.has(each) {
+                process.startup.push(run(each));
+            }
+        }
+        draft.processes = processes;
+        if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
+            if !source.is_recent_cluster() {
+                draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
+            }
+            draft.keep(MEDIA, FILE);
+        }
+    }
+}
+
+/// Adds a PostgreSQL with the variables of 30loops.
+fn add_database(location: &str, draft: &mut Draft) {
+    let mut database = Database::new("db", common::manifest::service::POSTGRES, location);
+    database.set_parts("DB_", &["NAME", "USER", "PASSWORD"]);
+    database.set_parts("DATABASE_", &["NAME", "USER", "USERNAME", "PASSWORD"]);
+    database.set("POSTGRES_URL", "{url}");
+    draft.databases.push(database);
+    draft.warn(format!(
+        "{location}: no database is written into the settings: read DATABASE_URL there"
+    ));
+}
+
+/// Finds the application of any Django project by its settings.
+const DJANGO: &str = "django.core.wsgi:get_wsgi_application()";
