@@ -105,6 +105,17 @@ pub struct Needs {
     pub image_databases: Vec<KeptPath>,
 }
 
+/// The location of an application's tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Storage {
+    /// In SQLite, if it has any.
+    Files,
+    /// In a service, which has this plugin.
+    Service(&'static str),
+    /// On a server that its user has named.
+    Elsewhere,
+}
+
 /// A project, as all parts of this module see it.
 struct Survey<'a> {
     source: &'a Source<'a>,
@@ -175,7 +186,7 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     let mut variables = variables::find(&survey);
     add_frameworks(&survey, draft);
     let storage = databases::add(&survey, &mut variables, settings.as_ref(), draft);
-    if storage == databases::Storage::Files {
+    if storage == Storage::Files {
         files::name_sqlite(&survey, &variables, draft);
     }
     rails::add_databases(&survey, storage, draft);
@@ -191,9 +202,8 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     }
     migrations::add(&survey, storage, draft);
     draft.needs.may_create_database =
-        storage == databases::Storage::Files && files::has_unknown_sqlite(&survey, draft);
-    draft.needs.hides_its_files =
-        storage == databases::Storage::Files && files::are_hidden(source, draft);
+        storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
+    draft.needs.hides_its_files = storage == Storage::Files && files::are_hidden(source, draft);
 }
 
 /// Asks for a random value of this length, unless the application has one.

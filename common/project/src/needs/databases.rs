@@ -11,9 +11,9 @@ use common::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 
 use self::credentials::{templates, url_template};
 use super::django::Settings;
-use super::variables::{Variable, Variables};
-use super::{Survey, environments};
-use crate::pattern::{capture, compile, pattern};
+use super::variables::{Variable, Variables, is_remote};
+use super::{Storage, Survey, environments};
+use crate::pattern::{compile, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
 
@@ -56,17 +56,6 @@ const OTHERS: [Product; 2] = [
         words: r"(?i)redis",
     },
 ];
-
-/// The location of an application's tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Storage {
-    /// In SQLite, if it has any.
-    Files,
-    /// In a service, which has this plugin.
-    Service(&'static str),
-    /// On a server that its user has named.
-    Elsewhere,
-}
 
 /// Adds the databases, and removes their variables from those that are still to be decided.
 pub(super) fn add(
@@ -334,15 +323,4 @@ fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
     } else {
         draft.databases.push(database);
     }
-}
-
-/// True for the URL or the name of a server that exists, unlike `localhost` or a container's name.
-pub(super) fn is_remote(value: &str) -> bool {
-    let host = capture(
-        pattern!(
-            r"^(?:[\w+]+://(?:[^/]*@)?)?([\w-]+(?:\.[\w-]+){2,}|[\w-]+\.(?:com|net|org|io|corp|lan|internal))(?:[:/?]|$)"
-        ),
-        value,
-    );
-    host.is_some_and(|host| !pattern!(r"^(127|0)\.|docker\.internal$|example").is_match(host))
 }

@@ -6,7 +6,7 @@
 use common::launch::quoted;
 use serde_json::{Map, Value};
 
-use super::databases::is_remote;
+use super::variables::is_remote;
 use super::{Survey, generate};
 use crate::languages::frameworks::SECRET_LENGTH;
 use crate::needs::code::{Code, File, Match, expression};

@@ -5,8 +5,8 @@
 
 use common::launch::quoted;
 
-use super::Survey;
-use super::databases::{Storage, is_remote};
+use super::variables::is_remote;
+use super::{Storage, Survey};
 use crate::needs::code::{File, literals};
 use crate::pattern::pattern;
 use crate::plan::draft::{Command, Draft};

@@ -2,9 +2,8 @@
 
 use common::launch::quoted;
 
-use super::Survey;
-use super::databases::Storage;
 use super::variables::{Variable, Variables};
+use super::{Storage, Survey};
 use crate::needs::code::{File, Match, expression};
 use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};

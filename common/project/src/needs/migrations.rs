@@ -4,8 +4,7 @@ use common::launch::quoted;
 use common::manifest::service::POSTGRES;
 use serde_json::Value;
 
-use super::Survey;
-use super::databases::Storage;
+use super::{Storage, Survey};
 use crate::languages::frameworks::{Migration, Used};
 use crate::languages::node;
 use crate::pattern::{capture, compile, pattern};

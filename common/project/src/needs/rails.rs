@@ -1,7 +1,6 @@
 //! The further databases of Rails, such as those for its cache and its queue.
 
-use super::Survey;
-use super::databases::Storage;
+use super::{Storage, Survey};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;

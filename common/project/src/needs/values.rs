@@ -3,8 +3,7 @@
 use common::manifest::runtime;
 use common::secret::is_secret_name;
 
-use super::databases::is_remote;
-use super::variables::{Variable, Variables, examples};
+use super::variables::{Variable, Variables, examples, is_remote};
 use super::{Survey, generate};
 use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::pattern::{capture, pattern};

@@ -304,3 +304,14 @@ fn add_lists(survey: &Survey<'_>, file: &File, all: &mut Variables) {
         record(all, field.group(1), &field, (default, is_required));
     }
 }
+
+/// True for the URL or the name of a server that exists, unlike `localhost` or a container's name.
+pub(super) fn is_remote(value: &str) -> bool {
+    let host = capture(
+        pattern!(
+            r"^(?:[\w+]+://(?:[^/]*@)?)?([\w-]+(?:\.[\w-]+){2,}|[\w-]+\.(?:com|net|org|io|corp|lan|internal))(?:[:/?]|$)"
+        ),
+        value,
+    );
+    host.is_some_and(|host| !pattern!(r"^(127|0)\.|docker\.internal$|example").is_match(host))
+}

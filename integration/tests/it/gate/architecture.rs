@@ -164,7 +164,6 @@ const FOLDERS_WITH_CYCLES: &[&str] = &[
     "cli/src/commands/deploy",
     "cli/src/commands/repository",
     "common/node/src/tls",
-    "common/project/src/needs",
     "common/src/api",
     "common/src/application",
     "common/src/manifest",
