@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
+use std::sync::LazyLock;
 
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
@@ -43,22 +44,12 @@ pub(crate) struct RecognitionOptions<'a> {
 impl RecognitionOptions<'_> {
     /// The options for a new application on any cluster.
     pub(crate) fn new(approach: Approach) -> Self {
-        static NOTHING: Existing = Existing {
-            variables: BTreeMap::new(),
-            services: BTreeMap::new(),
-            kept: None,
-            types: BTreeMap::new(),
-            databases: BTreeSet::new(),
-            service_variables: BTreeSet::new(),
-            start_command: None,
-            has_first_plan: false,
-            volumes: BTreeSet::new(),
-        };
+        static NOTHING: LazyLock<Existing> = LazyLock::new(Existing::default);
         Self {
             runtimes: &[],
             toolchains: None,
             approach,
-            existing: Some(&NOTHING),
+            existing: Some(&*NOTHING),
             compose: ComposeOptions::default(),
             member: None,
         }

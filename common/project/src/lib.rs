@@ -37,6 +37,8 @@ pub use languages::version::toolchain::Toolchains;
 pub use languages::workspace::needs_workspace;
 pub use needs::{Existing, ExistingType, Needs};
 pub use plan::draft::write::without_suggestions;
+pub use plan::rules::Generation;
+use plan::rules::Rule;
 pub use route::{from_image, recognise};
 
 /// Files that make a directory an application.
@@ -128,15 +130,10 @@ impl Source<'_> {
         self.approach != Approach::Language && self.supports(Capability::Network)
     }
 
-    /// True if the rules of a plan apply. They could change an application that was first deployed without a plan.
-    fn is_planned(&self) -> bool {
-        self.existing.is_some()
-    }
-
-    /// True unless the application has no plan, or keeps the first rules.
-    fn has_current_plan(&self) -> bool {
+    /// True if the application's generation has a rule.
+    fn follows(&self, rule: Rule) -> bool {
         self.existing
-            .is_some_and(|existing| !existing.has_first_plan)
+            .is_some_and(|existing| existing.generation.has(rule))
     }
 
     /// The text of a file that may be missing.

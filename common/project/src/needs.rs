@@ -26,7 +26,6 @@ use std::path::Path;
 
 use common::application::keep::KeptPath;
 use common::manifest::{runtime, variable_name};
-use common::suggestions::{FIRST_PLAN, PLAN, SECOND_PLAN};
 
 use crate::Source;
 use crate::languages::dependencies::Dependencies;
@@ -35,6 +34,7 @@ use crate::languages::python;
 use crate::needs::code::Code;
 use crate::pattern::pattern;
 use crate::plan::draft::{Draft, Process, Program};
+use crate::plan::rules::{Generation, Rule};
 
 /// The parts of an application that its project need not provide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,8 +53,8 @@ pub struct Existing {
     pub service_variables: BTreeSet<String>,
     /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
     pub start_command: Option<String>,
-    /// True if it keeps the first rules for plans.
-    pub has_first_plan: bool,
+    /// The rules that it keeps.
+    pub generation: Generation,
     /// The paths of its images' volumes, except for those of `pm keep`.
     pub volumes: BTreeSet<String>,
 }
@@ -68,7 +68,7 @@ impl Existing {
                 && path.is_in_image() == guess.is_absolute()
                 && path.path().file_name() == guess.file_name()
         };
-        !self.has_first_plan
+        self.generation.has(Rule::CheckedPaths)
             && kept.iter().all(|path| !guess.starts_with(path.path()))
             && kept.iter().any(is_counterpart)
     }
@@ -140,20 +140,15 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let Some(existing) = source.existing else {
         return;
     };
-    draft.set(
-        PLAN,
-        if existing.has_first_plan {
-            FIRST_PLAN
-        } else {
-            SECOND_PLAN
-        },
-    );
+    for (name, value) in existing.generation.variables() {
+        draft.set(name, *value);
+    }
     let layout = pattern!(r"^([\w-]+/){0,2}(templates|views)/(index|home)\.\w+$");
     draft.needs.has_pages = source.paths.iter().any(|path| layout.is_match(path));
     if !draft.has_members {
         add_from_code(source, existing, draft);
     }
-    if source.has_current_plan() {
+    if source.follows(Rule::CheckedDatabases) {
         drivers::add(source, existing, draft);
         // Another member of a workspace may have the driver.
         draft
@@ -167,7 +162,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
 fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     let is_site = |process: &Process| matches!(process.program, Program::Files(_));
     // A site needs nothing, unless it declares variables for its build.
-    let has_schema = source.has(variables::SCHEMA) && source.has_current_plan();
+    let has_schema = source.has(variables::SCHEMA) && source.follows(Rule::DeclaredVariables);
     if draft.processes.iter().all(is_site) && !has_schema {
         return;
     }

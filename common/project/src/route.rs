@@ -9,6 +9,7 @@ use crate::languages::{
 };
 use crate::needs::{self, keep};
 use crate::plan::draft::{self, Draft, check_names};
+use crate::plan::rules::Rule;
 use crate::platforms::{app_json, apt, declarations, divio, dotcloud, procfile, thirty_loops};
 use crate::{Approach, DetectedProject, Source, Unknown, application_directories};
 
@@ -99,7 +100,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         && !has_language
         && !is_translated
         && !(has_dockerfile
-            && source.has_current_plan()
+            && source.follows(Rule::PreferDockerfile)
             && compose::runs_published_image(&Draft::new(name).name, source))
         && source.supports(Capability::Images)
     {
@@ -236,7 +237,7 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         LANGUAGES.iter().any(|add| add(source, &mut own)) && !own.has_no_processes()
     };
     // Half of a Dockerfile, or its server for development, is worse than the framework's own rules.
-    if source.is_planned()
+    if source.follows(Rule::SkipUnfitDockerfile)
         && source.has(docker::FILE)
         && !docker::is_portable(source)
         && has_own_server()

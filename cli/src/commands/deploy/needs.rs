@@ -14,9 +14,9 @@ use common::id::ApplicationName;
 use common::manifest::service::{MONGODB, MYSQL, POSTGRES, REDIS};
 use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
-use common::suggestions::{FIRST_PLAN, PLAN};
+use common::suggestions::PLAN;
 use common::workspace::PREVIEW_OF;
-use project::{Existing, ExistingType};
+use project::{Existing, ExistingType, Generation};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -64,24 +64,25 @@ pub(super) async fn existing(
             .map(|(name, value)| (name.to_string(), value.to_owned()));
         existing.variables.extend(variables);
     }
-    let mut is_planned = true;
+    let mut generation = Some(Generation::default());
     if let Some(view) = view {
         let settings = settings(connection, view, action).await?;
         // A preview inherits this from its original.
         if has_run(&view) || own.is_some_and(|own| own.tags.contains_key(PREVIEW_OF)) {
-            let plan = settings
-                .iter()
-                .find(|setting| setting.name.as_str() == PLAN);
-            is_planned = plan.is_some();
-            existing.has_first_plan =
-                plan.is_some_and(|plan| plan.value.as_deref() == Some(FIRST_PLAN));
+            generation = Generation::of_release(|name| {
+                let setting = settings
+                    .iter()
+                    .find(|setting| setting.name.as_str() == name)?;
+                Some(setting.value.as_deref().unwrap_or_default())
+            });
         }
         add_own(view, settings, &mut existing);
     }
-    let chosen = existing.variables.get(PLAN);
-    let is_off = chosen.is_some_and(|value| value == "off");
-    existing.has_first_plan = chosen.map_or(existing.has_first_plan, |value| value == FIRST_PLAN);
-    Ok((existing, is_planned && !is_off))
+    if let Some(chosen) = existing.variables.get(PLAN) {
+        generation = generation.and(Generation::parse(chosen));
+    }
+    existing.generation = generation.unwrap_or(Generation::First);
+    Ok((existing, generation.is_some()))
 }
 
 /// All variables of an application.

@@ -12,6 +12,7 @@ use crate::containers::docker::{self, FILE};
 use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Keys, Program};
+use crate::plan::rules::Rule;
 use crate::platforms::{app_json, declarations};
 use crate::{Approach, Source, needs};
 
@@ -20,7 +21,7 @@ use crate::{Approach, Source, needs};
 pub(crate) fn draft(name: &str, source: &Source<'_>, kept: &[(KeptPath, String)]) -> Draft {
     let mut draft = declared(name, source);
     needs::add(source, &mut draft);
-    if source.has_current_plan() {
+    if source.follows(Rule::ImageVolumes) {
         add_guessed_volumes(source, kept, &mut draft);
     }
     add_volumes(&mut draft);
@@ -44,7 +45,7 @@ fn declared(name: &str, source: &Source<'_>) -> Draft {
     draft.serve(Program::Image(Keys::from([("build", build)])), &file);
     compose::add_databases(source, &mut draft);
     draft.disks = own_volumes(source);
-    if source.has_current_plan() {
+    if source.follows(Rule::PlatformFiles) {
         declarations::add(source, &mut draft);
         app_json::add(source, &mut draft);
         if draft.platform_file.is_none() || draft.disks.is_empty() {
@@ -210,18 +211,18 @@ fn has_code(source: &Source<'_>, directory: Option<&Path>) -> bool {
 /// True for a new application's `Dockerfile` for production. If it is not built, the plan says why.
 pub(crate) fn is_expected(source: &Source<'_>) -> bool {
     source.approach == Approach::Best
-        && source.has_current_plan()
+        && source.follows(Rule::PreferDockerfile)
         && !docker::is_for_development(source)
 }
 
 /// True if a new application is better off with its image than with this translation.
 pub(crate) fn is_preferred(source: &Source<'_>, translation: &Draft) -> bool {
-    let keeps_files = source.has_current_plan()
+    let keeps_files = source.follows(Rule::PreferDockerfile)
         || !translation.is_translated
             && (translation.keep.is_empty() || !own_volumes(source).is_empty());
     source.supports(Capability::Dockerfiles)
         && keeps_files
-        && !(source.is_planned() && docker::is_for_development(source))
+        && !(source.follows(Rule::SkipUnfitDockerfile) && docker::is_for_development(source))
 }
 
 /// Says why a new application's `Dockerfile` for production is not built.

@@ -29,6 +29,7 @@ use crate::Source;
 use crate::containers::docker::{DEFAULT_PORT, with_port};
 use crate::plan::draft::database::Database;
 use crate::plan::draft::{Draft, Process, Program, WEB};
+use crate::plan::rules::Rule;
 
 pub use application::ComposeOptions;
 pub(crate) use application::draft;
@@ -142,7 +143,7 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     if let Ok(root) = root {
         add_images(source, file, services_of(&root), draft);
     }
-    let parts = if draft.is_image() && source.has_current_plan() {
+    let parts = if draft.is_image() && source.follows(Rule::ImageVolumes) {
         "databases and volumes"
     } else {
         "databases"

@@ -18,6 +18,7 @@ use crate::languages::version::significant_part;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::write::with_exec;
 use crate::plan::draft::{Draft, Language, Process, Program};
+use crate::plan::rules::Rule;
 
 pub(crate) use command::with_port;
 use command::{shell, translate_run};
@@ -91,7 +92,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         .parse::<u16>()
         .ok()
         .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
-    if !has_port && fixed.is_none() && !source.is_planned() {
+    if !has_port && fixed.is_none() && !source.follows(Rule::Needs) {
         draft.notice(format!(
             "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
         ));
@@ -127,7 +128,7 @@ pub(crate) fn built_file(source: &Source<'_>) -> String {
     let mut texts = texts.filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text));
     let named = texts.find_map(|text| capture(key, &text).map(str::to_owned));
     named
-        .filter(|path| source.has_current_plan() && source.has(path))
+        .filter(|path| source.follows(Rule::PlatformFiles) && source.has(path))
         .unwrap_or_else(|| FILE.to_owned())
 }
 

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::Source;
 use crate::pattern::{capture, pattern};
+use crate::plan::rules::Rule;
 
 /// Files with Python's requirements, in the order in which they are preferred.
 const REQUIREMENTS: [&str; 5] = [
@@ -56,7 +57,7 @@ impl Dependencies {
     pub(crate) fn python(source: &Source<'_>) -> Self {
         Self::of_python(
             source,
-            if source.has_current_plan() {
+            if source.follows(Rule::SkipOptionalPackages) {
                 without_optional
             } else {
                 str::to_owned

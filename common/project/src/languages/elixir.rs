@@ -4,6 +4,7 @@ use crate::languages::frameworks::SECRET_LENGTH;
 use crate::languages::version::{declared, toolchain};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
+use crate::plan::rules::Rule;
 use crate::{Source, needs};
 
 const FILE: &str = "mix.exs";
@@ -36,7 +37,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     let task = if text.contains("{:phoenix,") {
         if let Some(existing) = source.existing
-            && source.has_current_plan()
+            && source.follows(Rule::FrameworkSettings)
         {
             needs::generate(existing, ("SECRET_KEY_BASE", SECRET_LENGTH), FILE, draft);
             draft.set("PHX_HOST", "${{app.hostname}}");

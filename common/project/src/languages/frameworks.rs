@@ -9,6 +9,7 @@ use common::manifest::runtime;
 use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::pattern::compile;
+use crate::plan::rules::Rule;
 
 pub(crate) use table::{ASGI, WSGI};
 
@@ -55,8 +56,8 @@ enum Sign {
     Text(&'static str, &'static str),
     /// No such file.
     NoText(&'static str, &'static str),
-    /// The application has the current plan. Such an entry would change the build of an older one.
-    Current,
+    /// The application's generation has this rule.
+    Follows(Rule),
 }
 
 /// The result of a build.
@@ -123,7 +124,7 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
                 Sign::Package(names) => listed = Some(&packages.get(names)?.file),
                 Sign::Path(path) => matched = matched.or(Some(path_with(path, None)?)),
                 Sign::Text(path, text) => matched = matched.or(Some(path_with(path, Some(text))?)),
-                Sign::Current => source.has_current_plan().then_some(())?,
+                Sign::Follows(rule) => source.follows(*rule).then_some(())?,
                 Sign::NoPath(path) => path_with(path, None).is_none().then_some(())?,
                 Sign::NoText(path, text) => path_with(path, Some(text)).is_none().then_some(())?,
             }

@@ -5,6 +5,7 @@ use common::manifest::runtime;
 use crate::Source;
 use crate::languages::version::VersionSource;
 use crate::plan::draft::{Draft, Program};
+use crate::plan::rules::Rule;
 
 const FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest one is used.
@@ -36,7 +37,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         )
     });
     draft.language = Some(VERSION.language(source, draft, range, reason));
-    if source.has_current_plan() {
+    if source.follows(Rule::Assets) {
         crate::languages::node::add_assets(source, draft);
     }
     let Some(module) = module else {

@@ -8,6 +8,7 @@ use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::{VersionSource, toolchain};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
+use crate::plan::rules::Rule;
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::JAVA,
@@ -102,7 +103,9 @@ fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
         .filter(has_program)
         .min_by_key(|path| path.contains('/'));
     match inner {
-        Some(file) if has_settings && source.has_current_plan() && !source.has("package.json") => {
+        Some(file)
+            if has_settings && source.follows(Rule::Workspaces) && !source.has("package.json") =>
+        {
             Some(file)
         }
         Some(_) | None => top,
@@ -126,7 +129,9 @@ fn gradle_commands(source: &Source<'_>, file: &str) -> (String, String) {
     let (task, run) = if text.contains("springframework.boot") {
         // Spring's build creates a second archive that cannot be run.
         ("bootJar", archive)
-    } else if source.has_current_plan() && pattern!(r"(?m)^\s*application *\{").is_match(&text) {
+    } else if source.follows(Rule::Launchers)
+        && pattern!(r"(?m)^\s*application *\{").is_match(&text)
+    {
         // Its archive has neither a main class nor the libraries.
         (
             "installDist",

@@ -18,6 +18,7 @@ use crate::languages::frameworks::{self, Output, Used};
 use crate::languages::members;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
+use crate::plan::rules::Rule;
 use crate::platforms::netlify;
 
 pub(crate) const FILE: &str = "package.json";
@@ -55,7 +56,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let has_scripts = ["start", "build"]
             .iter()
             .all(|name| script(&package, name).is_some());
-        if source.has_current_plan() && source.has("nx.json") && !has_scripts {
+        if source.follows(Rule::Workspaces) && source.has("nx.json") && !has_scripts {
             draft.refuse(format!("nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as `nx build web` and the command that runs its result"));
         }
         add_start(source, draft, &package, &used);
@@ -72,7 +73,7 @@ pub(crate) fn add_runtime(
 ) -> PackageManager {
     draft.language = Some(version::language(source, draft, package));
     draft.set("NODE_ENV", "production");
-    if source.is_planned() {
+    if source.follows(Rule::TolerantInstall) {
         // Its notice would be the last output of every command that fails.
         draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
     }
@@ -84,7 +85,7 @@ pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<Used> {
     let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
     // An application from before plans keeps its command, and its packages.
     used.retain(|one| {
-        source.is_planned()
+        source.follows(Rule::Frameworks)
             || ["Next.js", "Nuxt", "SvelteKit"].contains(&one.framework.name)
             || matches!(
                 one.framework.output,
@@ -114,14 +115,14 @@ pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value,
     // `nest start` compiles the project again at each start.
     let compiles = start.starts_with("nest start") && script(package, "build").is_some();
     let server = frameworks::server(used).map(|(command, _)| command);
-    let is_replaced = source.is_planned()
+    let is_replaced = source.follows(Rule::Frameworks)
         && used
             .iter()
             .filter_map(|one| one.framework.replaces)
             .any(|own| start.starts_with(own));
     // After a crash, nodemon waits for a file to change.
     let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start)
-        .filter(|_| source.is_planned() && !is_replaced);
+        .filter(|_| source.follows(Rule::Frameworks) && !is_replaced);
     if compiles && is_for_production(&"start:prod") {
         serve(draft, "npm run start:prod");
     } else if let Some(path) = watched {
@@ -140,7 +141,7 @@ pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value,
         && netlify::publish_dir(source).is_none()
     {
         serve(draft, &format!("npm run {name}"));
-    } else if source.has_current_plan()
+    } else if source.follows(Rule::BuildResults)
         && script(package, "build").is_some()
         && netlify::publish_dir(source).is_none()
         && crate::application_directories(source).is_empty()
@@ -163,7 +164,7 @@ fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[Used]) -> boo
                 && package.pointer("/dependencies/@angular~1ssr").is_some()
     });
     is_unknown
-        && source.has_current_plan()
+        && source.follows(Rule::BuildResults)
         && script(package, "build").is_some()
         && netlify::publish_dir(source).is_none()
 }
@@ -286,7 +287,7 @@ fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
     if let Some(build) = &site.build {
         draft.prepare(draft.with_package_manager(build), FILE);
     }
-    if source.has_current_plan() && netlify::publish_dir(source).is_none() {
+    if source.follows(Rule::BuildResults) && netlify::publish_dir(source).is_none() {
         result::check_site(root, draft);
     }
     if site.is_spa {
@@ -369,7 +370,7 @@ fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Packa
         draft.prepare(draft.with_package_manager("npm run heroku-prebuild"), FILE);
     }
     let ignored = source.text(".gitignore").unwrap_or_default();
-    if source.is_planned()
+    if source.follows(Rule::TolerantInstall)
         && (source.has_entries)("node_modules")
         && !ignored.contains("node_modules")
     {
@@ -391,7 +392,11 @@ pub(crate) fn add_own_build(
     (package, used): (&Value, &[Used]),
     manager: &PackageManager,
 ) {
-    let used = if source.is_planned() { used } else { &[] };
+    let used = if source.follows(Rule::Frameworks) {
+        used
+    } else {
+        &[]
+    };
     for Used { framework, file } in used {
         match framework
             .setup
@@ -408,7 +413,7 @@ pub(crate) fn add_own_build(
         .get("scripts")
         .map(Value::to_string)
         .unwrap_or_default();
-    if source.is_planned()
+    if source.follows(Rule::TolerantInstall)
         && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
     {
         draft.prepare("touch .env", FILE);

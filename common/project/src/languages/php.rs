@@ -12,6 +12,7 @@ use crate::languages::version::declared::Declared;
 use crate::languages::version::{VersionSource, significant_part};
 use crate::languages::{frameworks, node};
 use crate::plan::draft::{Draft, Language, Program};
+use crate::plan::rules::Rule;
 
 const FILE: &str = "composer.json";
 const VERSION: VersionSource = VersionSource {
@@ -71,7 +72,11 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         check_extensions(source, draft, &composer);
     }
     for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
-        if let Some(setup) = used.framework.setup.filter(|_| source.is_planned()) {
+        if let Some(setup) = used
+            .framework
+            .setup
+            .filter(|_| source.follows(Rule::Frameworks))
+        {
             draft.prepare(setup, &used.file);
         }
     }

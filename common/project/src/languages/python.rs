@@ -10,6 +10,7 @@ use crate::languages::dependencies::{Dependencies, Dependency, included, require
 use crate::languages::node;
 use crate::languages::version::VersionSource;
 use crate::plan::draft::{Command, Draft, Program};
+use crate::plan::rules::Rule;
 use crate::{Source, toml_text};
 
 pub(crate) use server::flask_application;
@@ -72,13 +73,13 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         // Some server configurations contain it.
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
-    if source.has_current_plan() {
+    if source.follows(Rule::Assets) {
         node::add_assets(source, draft);
         node::add_nested_assets(source, draft);
     }
     draft.build_as_declared();
-    let is_django =
-        source.has("manage.py") && (!source.is_planned() || server::django(source).is_some());
+    let is_django = source.has("manage.py")
+        && (!source.follows(Rule::Frameworks) || server::django(source).is_some());
     if is_django && draft.has_no_processes() && draft.release.is_empty() {
         let migrate = "python manage.py migrate --noinput";
         draft.release.push(Command::new(migrate, "manage.py"));
@@ -97,7 +98,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 pub(crate) fn add_language(source: &Source<'_>, draft: &mut Draft) {
     let reason = packages(source).map_or("manage.py", |(file, _)| file);
     draft.language = Some(VERSION.language(source, draft, declared_version(source), reason));
-    if source.is_planned() {
+    if source.follows(Rule::FittedVersions) {
         wheels::fit(source, &Dependencies::python(source), draft);
     }
     draft.set("PYTHONUNBUFFERED", "1");
@@ -111,7 +112,7 @@ fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
         ));
     }
     if let Some(path) = settings_with(source, "DB_HOST")
-        && !source.is_planned()
+        && !source.follows(Rule::Needs)
         && settings_with(source, "DATABASE_URL").is_none()
         && draft
             .databases
@@ -149,13 +150,13 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
     };
     match requirements_file(source) {
         // uv would download the exact version in `.python-version`.
-        _ if source.has("uv.lock") && source.is_planned() => {
+        _ if source.has("uv.lock") && source.follows(Rule::TolerantInstall) => {
             usual.map(|(file, install)| (file, format!("{install} --python .venv")))
         }
         _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => {
             Some((PDM.0, PDM.1.to_owned()))
         }
-        _ if is_locked || !source.is_planned() => {
+        _ if is_locked || !source.follows(Rule::TolerantInstall) => {
             usual.map(|(file, install)| (file, install.to_owned()))
         }
         Some(file) => Some((
@@ -238,7 +239,7 @@ pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a
 }
 
 fn names_package(source: &Source<'_>, name: &str) -> bool {
-    if source.is_planned() {
+    if source.follows(Rule::TolerantInstall) {
         let is_installed =
             |found: &Dependency| found.file != "pyproject.toml" && found.file != "Pipfile";
         return Dependencies::python(source)

@@ -8,6 +8,7 @@ use crate::languages::members::{self, Patterns, within};
 use crate::languages::python::{self, UV_SYNC, server};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft, Process, Program, label};
+use crate::plan::rules::Rule;
 use crate::{Source, needs};
 
 const FILE: &str = "pyproject.toml";
@@ -17,7 +18,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     // `uv init` leaves a `main.py` at the top, which needs no server's package.
     let has_own_server = || server::find(source).is_some_and(|server| !server.package.is_empty());
     let is_wanted =
-        source.member.is_some() || draft.has_no_processes() && source.has_current_plan();
+        source.member.is_some() || draft.has_no_processes() && source.follows(Rule::Workspaces);
     let Some(workspace) = is_wanted.then(|| Workspace::find(source)).flatten() else {
         return false;
     };

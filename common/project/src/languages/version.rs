@@ -18,6 +18,7 @@ use self::declared::Declared;
 use crate::Source;
 use crate::pattern::{capture, compile};
 use crate::plan::draft::{Draft, Language};
+use crate::plan::rules::Rule;
 
 /// The file whose base image has the version that a project was tested with.
 const DOCKERFILE: &str = "Dockerfile";
@@ -91,7 +92,7 @@ impl VersionSource {
 
     /// The version of the base image with which a new application was tested.
     fn tested_version(&self, source: &Source<'_>) -> Option<String> {
-        if !source.is_planned() {
+        if !source.follows(Rule::FittedVersions) {
             return None;
         }
         let base = compile(&format!(r"(?mi)^FROM (?:\S+[ /])?{}:([\d.]+)", self.name()));

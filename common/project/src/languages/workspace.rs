@@ -14,6 +14,7 @@ use crate::languages::node::{
 use crate::languages::uv_workspace;
 use crate::pattern::pattern;
 use crate::plan::draft::{Draft, Process, Program, label};
+use crate::plan::rules::Rule;
 use crate::{Source, needs};
 
 const PNPM: &str = "pnpm-workspace.yaml";
@@ -31,7 +32,7 @@ type Members = BTreeMap<String, Member>;
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let package = parse(source.text(FILE));
     let is_open = source.member.is_some()
-        || source.has_current_plan()
+        || source.follows(Rule::Workspaces)
             && draft.has_no_processes()
             && !is_application_itself(source, &package);
     if is_open && let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {

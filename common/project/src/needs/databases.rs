@@ -16,6 +16,7 @@ use super::{Storage, Survey, environments};
 use crate::pattern::{compile, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
+use crate::plan::rules::Rule;
 
 /// A kind of database, and the signs of it in a project.
 struct Product {
@@ -100,7 +101,7 @@ pub(super) fn add(
             .databases
             .iter()
             .any(|database| database.plugin == product.plugin && database.is_used);
-        let is_open = survey.source.has_current_plan() && !has_service && !is_declared;
+        let is_open = survey.source.follows(Rule::CheckedDatabases) && !has_service && !is_declared;
         let gap = if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             Some("no variable is known to lead to it".to_owned())
         } else if is_open

@@ -12,6 +12,7 @@ use crate::languages::frameworks::SECRET_LENGTH;
 use crate::needs::code::{Code, File, Match, expression};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft};
+use crate::plan::rules::Rule;
 
 const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER: &str = include_str!("django.py");
@@ -135,12 +136,14 @@ impl Settings {
             .replace("~/", &format!("~/{}", draft.prefix))
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
-        let text = if survey.source.has_current_plan() {
+        let text = if survey.source.follows(Rule::FrameworkSettings) {
             text + MISSING_KEY + PATH_OBJECTS
         } else {
             text
         };
-        if survey.source.has_current_plan() && self.files.find(pattern!("SECRET_KEY")).is_none() {
+        if survey.source.follows(Rule::FrameworkSettings)
+            && self.files.find(pattern!("SECRET_KEY")).is_none()
+        {
             generate(
                 survey.existing,
                 ("SECRET_KEY", SECRET_LENGTH),

@@ -8,6 +8,7 @@ use crate::needs::code::{File, Match, expression};
 use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
+use crate::plan::rules::Rule;
 use common::application::keep::KeptPath;
 
 /// The most places with the path of a database that are followed.
@@ -92,7 +93,7 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
     let named = variables.iter().filter(|(name, _)| names.is_match(name));
     let has_default =
         |(_, variable): (_, &Variable)| variable.default.as_deref().is_some_and(is_database);
-    if survey.source.has_current_plan() && named.clone().any(has_default) {
+    if survey.source.follows(Rule::CheckedPaths) && named.clone().any(has_default) {
         return;
     }
     for (name, variable) in named {
@@ -125,8 +126,8 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db")
             .is_match(found.line())
     });
-    let in_code =
-        in_code.filter(|found| !(survey.source.has_current_plan() && has_unknown_base(found)));
+    let in_code = in_code
+        .filter(|found| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(found)));
     let mut paths: Vec<(String, String)> = Vec::new();
     for found in in_code.take(DATABASES_MAX) {
         let path = survey.code.path(found.file, found.group(0));

@@ -4,6 +4,7 @@ use super::{Storage, Survey};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
+use crate::plan::rules::Rule;
 
 const FILE: &str = "config/database.yml";
 
@@ -12,7 +13,7 @@ pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut D
     let Storage::Service(plugin) = storage else {
         return;
     };
-    if !survey.source.has_current_plan()
+    if !survey.source.follows(Rule::FrameworkSettings)
         || survey.uses("Rails").is_none()
         || survey.existing.kept.is_some()
     {

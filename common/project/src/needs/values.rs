@@ -8,6 +8,7 @@ use super::{Survey, generate};
 use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::Draft;
+use crate::plan::rules::Rule;
 
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;
@@ -50,7 +51,8 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.replace(name, value);
         } else if draft.has_variable(name)
-            || survey.source.has_current_plan() && draft.needs.generated.contains_key(name)
+            || survey.source.follows(Rule::DeclaredVariables)
+                && draft.needs.generated.contains_key(name)
         {
             continue;
         } else if let Some(value) = from_example(name, variable) {
@@ -157,8 +159,9 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         Some(listed("${{app.hostname}}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name)
     {
-        let needs_origin =
-            name.contains("CORS") && variable.is_required && survey.source.has_current_plan();
+        let needs_origin = name.contains("CORS")
+            && variable.is_required
+            && survey.source.follows(Rule::ValuesFromUsage);
         let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name)
             && !needs_origin
             || (variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF"));
@@ -169,7 +172,7 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
             || (name == "ORIGIN" && variable.line.is_empty());
         // With an empty default, it is the path below which the application is served.
         let is_prefix = is_vague
-            && survey.source.has_current_plan()
+            && survey.source.follows(Rule::ValuesFromUsage)
             && pattern!(r#"(\|\||\?\?|,| or) *(''|"")"#).is_match(&variable.line);
         (!is_builtin && !is_prefix).then(|| listed(&format!("{URL}{}", path.trim_end_matches('/'))))
     } else if pattern!(r"^((APP|SERVER|HTTP|FLASK|FLASK_RUN)_)?HOST$").is_match(name) {
@@ -182,7 +185,8 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         // Where any text counts as true, only an empty one turns it off.
         let is_parsed = pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line)
             && !variable.line.contains("bool(os.");
-        let is_spelled = survey.source.has_current_plan() && !variable.line.contains("int(");
+        let is_spelled =
+            survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
         let usual = match variable.default.as_deref().and_then(switched_off) {
             _ if !is_parsed => "",
             Some(off) if is_spelled => off,

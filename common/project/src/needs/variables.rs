@@ -7,6 +7,7 @@ use common::manifest::{runtime, variable_name};
 use super::Survey;
 use crate::needs::code::{File, Match, expression, literals};
 use crate::pattern::{capture, pattern};
+use crate::plan::rules::Rule;
 
 /// The file in which Varlock declares variables.
 pub(super) const SCHEMA: &str = ".env.schema";
@@ -59,7 +60,7 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
             }
         }
     }
-    if survey.source.has_current_plan() {
+    if survey.source.follows(Rule::DeclaredVariables) {
         add_declared(survey, &mut all);
     }
     // A `.env` that git does not ignore is deployed, and the application's library for such files loads it.
@@ -297,7 +298,7 @@ fn add_lists(survey: &Survey<'_>, file: &File, all: &mut Variables) {
         }
         let rule = expression(field.after(), &[',']);
         let default = rule.split_once("default(").map(|(_, value)| value);
-        let is_required = survey.source.has_current_plan()
+        let is_required = survey.source.follows(Rule::DeclaredVariables)
             && pattern!(r"(^|/)env\.\w+$").is_match(&file.path)
             && field.group(2) == "z"
             && !pattern!(r"optional|default|null|catch|preprocess|union|\.or\(").is_match(rule);

@@ -8,6 +8,7 @@ use crate::languages::frameworks::SECRET_LENGTH;
 use crate::languages::python::settings_with;
 use crate::plan::draft::database::Database;
 use crate::plan::draft::{Cron, Draft, label};
+use crate::plan::rules::Rule;
 use crate::{Source, needs};
 
 const FILE: &str = "app.json";
@@ -90,7 +91,7 @@ fn add_variables(source: &Source<'_>, all: &Map<String, Value>, text: &str, draf
         }
         let is_open = value.get("value").is_none_or(|value| value == "");
         if let Some(existing) = source.existing
-            && source.has_current_plan()
+            && source.follows(Rule::DeclaredVariables)
             && is_open
             && value
                 .get("required")

@@ -12,6 +12,7 @@ use common::launch::quoted;
 use crate::Source;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft, Keys, Program};
+use crate::plan::rules::Rule;
 
 /// Adds the content of a platform's file.
 type Reader = fn(&Source<'_>, &mut Draft);
@@ -29,7 +30,8 @@ const DISK: &str = "disk";
 
 /// Adds the first of these files that the project has.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let is_read = |file: &str| source.has(file) && (file == fly::FILE || source.has_current_plan());
+    let is_read =
+        |file: &str| source.has(file) && (file == fly::FILE || source.follows(Rule::PlatformFiles));
     if let Some((file, add)) = PLATFORMS.into_iter().find(|(file, _)| is_read(file)) {
         draft.platform_file = Some(file);
         add(source, draft);
@@ -38,7 +40,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
 
 /// Adds the variables, databases and disks of such a file. The commands of the Procfile stay.
 pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
-    if !source.has_current_plan() {
+    if !source.follows(Rule::PlatformFiles) {
         return;
     }
     let (mut processes, release) = (draft.processes.clone(), draft.release.clone());

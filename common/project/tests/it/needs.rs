@@ -7,7 +7,7 @@ mod results;
 mod workspaces;
 
 use common::manifest;
-use project::{Approach, Existing};
+use project::{Approach, Existing, Generation};
 
 use crate::projects::{detect_files, detect_with};
 
@@ -36,7 +36,7 @@ fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
 /// An application that was first deployed with the first rules for plans.
 fn first_plan() -> Existing {
     Existing {
-        has_first_plan: true,
+        generation: Generation::First,
         ..Existing::default()
     }
 }
@@ -79,6 +79,30 @@ INSTALLED_APPS = ['django.contrib.staticfiles']
 STATIC_URL = 'static/'
 MEDIA_ROOT = BASE_DIR / 'uploads'
 ";
+
+/// A3
+#[test]
+fn release_records_its_generation_in_a_way_that_older_clusters_know() {
+    let files = [("requirements.txt", "flask"), ("app.py", FLASK)];
+    for (generation, plan) in [
+        (None, None),
+        (Some(Generation::First), Some("on")),
+        (Some(Generation::Second), Some("2")),
+        (Some(Generation::Third), Some("2")),
+    ] {
+        let existing = generation.map(|generation| Existing {
+            generation,
+            ..Existing::default()
+        });
+
+        let project = detect_with(&files, &[], Approach::Best, existing.as_ref()).unwrap();
+
+        let spec = manifest::parse(&project.manifest).unwrap().spec;
+        let variable = |name: &str| spec.instance_types[0].env.get(name).map(String::as_str);
+        assert_eq!(variable("PAASMAKER_PLAN"), plan);
+        assert_eq!(Generation::of_release(variable), generation);
+    }
+}
 
 #[test]
 fn django_gets_its_database_secret_files_and_migrations() {

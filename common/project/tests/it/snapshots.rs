@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
 
-use project::{ComposeOptions, DetectedProject, Existing, Source, recognise};
+use project::{ComposeOptions, DetectedProject, Existing, Generation, Source, recognise};
 
 /// The name of every fixture's directory.
 pub(crate) const NAME: &str = "My shop!";
@@ -26,6 +26,7 @@ const LINE_MAX_BYTES: usize = 600;
 struct Recording {
     fixtures: usize,
     released: String,
+    newest: String,
 }
 
 thread_local! {
@@ -35,8 +36,9 @@ thread_local! {
 
 /// Checks the plans of the running test's next fixture.
 pub(crate) fn check(source: &Source<'_>) {
-    let [unplanned, first, second] =
-        [None, Some(true), Some(false)].map(|generation| plan(source, generation));
+    let unplanned = plan(source, None);
+    let [first, second, newest] = [Generation::First, Generation::Second, Generation::default()]
+        .map(|generation| plan(source, Some(generation)));
     let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
     RECORDING.with_borrow_mut(|recording| {
         recording.fixtures += 1;
@@ -49,14 +51,16 @@ pub(crate) fn check(source: &Source<'_>) {
             section("---- generation 1, compared with 2", &second, &first),
             section("---- without a plan, compared with 1", &first, &unplanned),
         ]);
+        recording.newest += &section(heading.trim_end(), &second, &newest);
         compare("released", &recording.released, recording.fixtures);
+        compare("newest", &recording.newest, recording.fixtures);
     });
 }
 
 /// The plan or the refusal in one generation.
-fn plan(source: &Source<'_>, generation: Option<bool>) -> String {
+fn plan(source: &Source<'_>, generation: Option<Generation>) -> String {
     let with_generation = |existing: &Existing| Existing {
-        has_first_plan: generation.unwrap_or_default(),
+        generation: generation.unwrap_or_default(),
         ..existing.clone()
     };
     let known = source.existing.or(source.compose.existing);

@@ -1,8 +1,9 @@
 //! An entry for each framework and tool. The more specific ones come first.
 
 use super::Output::{Pages, Server, SinglePage};
-use super::Sign::{Current, NoPath, NoText, Package, Path, Text};
+use super::Sign::{Follows, NoPath, NoText, Package, Path, Text};
 use super::{Framework, Migration, SECRET_LENGTH, Sign, URL};
+use crate::plan::rules::Rule::FrameworkVariants;
 
 /// The servers of Django and Flask, and of FastAPI. `{app}` is the application, which `python::server` finds.
 ///
@@ -78,7 +79,7 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration("python {file} migrate --noinput", r"\bmigrate\b"), ..DEFAULT },
     Framework { name: "Flask", signs: &[Package("flask")], variables: &[TRUST_ROUTER], ..DEFAULT },
     Framework { name: "FastAPI", signs: &[Package("fastapi|starlette")], variables: &[TRUST_ROUTER], ..DEFAULT },
-    Framework { name: "FastHTML", signs: &[Current, Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")], variables: &[TRUST_ROUTER],
+    Framework { name: "FastHTML", signs: &[Follows(FrameworkVariants), Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")], variables: &[TRUST_ROUTER],
         output: Some(Server("uvicorn main:app --host 0.0.0.0 --port $PORT")), ..DEFAULT },
     Framework { signs: &[Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", "import streamlit"), NO_OTHER_SERVER], ..STREAMLIT },
     Framework { signs: &[Package("streamlit"), Path(r"^(app|main)\.py$"), NO_OTHER_SERVER], ..STREAMLIT },
@@ -100,10 +101,10 @@ pub(super) const NODE: &[Framework] = &[
     Framework { name: "adapter-node instead of its own adapter",
         signs: &[Package("@sveltejs/kit"), Text(r"^(svelte|vite)\.config\.", r#"(?m)^import .*['"]@sveltejs/adapter-(auto|vercel|netlify)"#)],
         setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
-    Framework { name: "SvelteKit", signs: &[Current, Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")], setup: Some(SVELTE_DRIVERS), ..DEFAULT },
+    Framework { name: "SvelteKit", signs: &[Follows(FrameworkVariants), Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")], setup: Some(SVELTE_DRIVERS), ..DEFAULT },
     Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
         output: Some(Server("node .output/server/index.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
-    Framework { name: "Next.js", signs: &[Current, Package("next"), Text(r"^next\.config\.", NEXT_EXPORT), NoText(r"^next\.config\.", CONDITIONAL_OUTPUT)], replaces: Some("next start"),
+    Framework { name: "Next.js", signs: &[Follows(FrameworkVariants), Package("next"), Text(r"^next\.config\.", NEXT_EXPORT), NoText(r"^next\.config\.", CONDITIONAL_OUTPUT)], replaces: Some("next start"),
         output: Some(Pages("out", "_next/static", "next build")), ..DEFAULT },
     // Next.js can be part of the project's own server.
     Framework { name: "Next.js", signs: &[Package("next"), NoPath(r"^server\.js$")], development: &["next dev"],
@@ -119,14 +120,14 @@ pub(super) const NODE: &[Framework] = &[
         finish: Some("[ -e dist/main.js ] || [ ! -e dist/src/main.js ] || ln -s src/main.js dist/main.js"),
         output: Some(Server("node dist/main")), replaces: Some("nest start"), ..DEFAULT },
     // Its `start` is meant to run in the result of the build.
-    Framework { name: "AdonisJS", signs: &[Current, Package("@adonisjs/core"), Path(r"^bin/server\.ts$")], finish: Some("mkdir -p build/tmp"),
+    Framework { name: "AdonisJS", signs: &[Follows(FrameworkVariants), Package("@adonisjs/core"), Path(r"^bin/server\.ts$")], finish: Some("mkdir -p build/tmp"),
         output: Some(Server("node build/bin/server.js")), replaces: Some("node bin/server.js"),
         variables: &[ALL_ADDRESSES], secrets: &[("APP_KEY", 32)], ..DEFAULT },
-    Framework { name: "Strapi", signs: &[Current, Package("@strapi/strapi")], keep: &["public/uploads"],
+    Framework { name: "Strapi", signs: &[Follows(FrameworkVariants), Package("@strapi/strapi")], keep: &["public/uploads"],
         secrets: &[("APP_KEYS", SECRET_LENGTH), ("API_TOKEN_SALT", SECRET_LENGTH), ("TRANSFER_TOKEN_SALT", SECRET_LENGTH), ("ENCRYPTION_KEY", SECRET_LENGTH)], ..DEFAULT },
-    Framework { name: "Lucid", signs: &[Current, Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
+    Framework { name: "Lucid", signs: &[Follows(FrameworkVariants), Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
         migration: migration("PORT=3333 node build/ace.js migration:run --force", r"migration:run.*--force"), ..DEFAULT },
-    Framework { name: "Expo", signs: &[Current, Package("expo"), Package("react-native-web")], replaces: Some("expo start"),
+    Framework { name: "Expo", signs: &[Follows(FrameworkVariants), Package("expo"), Package("react-native-web")], replaces: Some("expo start"),
         output: Some(Pages("dist", "_expo/static", "expo export --platform web")), ..DEFAULT },
     // For Vercel, it only exports its application in production.
     Framework { name: "Express", signs: &[Package("express"), Text(r"^(src/|api/)?(app|server|index)\.js$", r"(?s)\nif \([\w.]*NODE_ENV !==? .production.\) \{[^}]*\.listen\(.*\nmodule\.exports = app")],
@@ -142,7 +143,7 @@ pub(super) const NODE: &[Framework] = &[
     Framework { name: "React", signs: &[Package("react-scripts")], development: &["react-scripts start"], output: Some(SinglePage("build", "static")), ..DEFAULT },
     Framework { name: "Vue", signs: &[Package("@vue/cli-service")], development: &["vue-cli-service serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
     Framework { name: "Angular", signs: &[Package("@angular/cli")], development: &["ng serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
-    Framework { name: "Angular", signs: &[Current, Package("@angular/ssr")], variables: &[("NG_ALLOWED_HOSTS", "${{app.hostname}}"),
+    Framework { name: "Angular", signs: &[Follows(FrameworkVariants), Package("@angular/ssr")], variables: &[("NG_ALLOWED_HOSTS", "${{app.hostname}}"),
         ("NG_TRUST_PROXY_HEADERS", "x-forwarded-host,x-forwarded-port,x-forwarded-proto,x-forwarded-for")], ..DEFAULT },
     Framework { name: "Vite", signs: &[Package("vite")], development: &["vite"], output: Some(SinglePage("dist", "assets")), ..DEFAULT },
     Framework { name: "Parcel", signs: &[Package("parcel")], development: &["parcel"], output: Some(SinglePage("dist", "")), ..DEFAULT },
@@ -194,7 +195,7 @@ pub(super) const RUBY: &[Framework] = &[
         secrets: &[("SECRET_KEY_BASE", SECRET_LENGTH)], ..DEFAULT },
     Framework { name: "Active Record", signs: &[Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/(migrate/|schema\.rb$)")],
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
-    Framework { name: "Active Record", signs: &[Current, Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/\w+_schema\.rb$")],
+    Framework { name: "Active Record", signs: &[Follows(FrameworkVariants), Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/\w+_schema\.rb$")],
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
     Framework { name: "Active Storage", signs: &[Text(r"^config/environments/production\.rb$", r"(?m)^\s*config.active_storage.service = :local"), Text(r"^db/schema\.rb$", "active_storage_blobs")],
         keep: &["storage"], ..DEFAULT },

@@ -10,6 +10,7 @@ use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::toolchain;
 use crate::pattern::pattern;
 use crate::plan::draft::Draft;
+use crate::plan::rules::Rule;
 
 const NPM: &str = "npm";
 const BUN: &str = "bun";
@@ -78,7 +79,7 @@ impl PackageManager {
             lock,
             version,
             is_installed: has_toolchain || name == NPM,
-            is_tolerant: source.is_planned(),
+            is_tolerant: source.follows(Rule::TolerantInstall),
             is_workspace,
         }
     }

@@ -12,6 +12,7 @@ use crate::languages::version::VersionSource;
 use crate::languages::version::declared::{Declared, normalize};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Language};
+use crate::plan::rules::Rule;
 
 pub(super) const VERSION: VersionSource = VersionSource {
     plugin: runtime::NODE,
@@ -46,7 +47,7 @@ pub(super) fn toolchain(
     ];
     let mut all = VERSION.declared(source, own.into_iter().flatten());
     if let Some(engine) = text_at(package, "/engines/node")
-        && source.has_current_plan()
+        && source.follows(Rule::EnginesFirst)
         && all
             .first()
             .is_some_and(|(text, _)| contradicts(text, &engine.0))

@@ -7,6 +7,7 @@ use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::languages::frameworks::{self, ASGI, WSGI};
 use crate::pattern::pattern;
+use crate::plan::rules::Rule;
 
 /// Modules that usually contain the application, the most likely first.
 const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
@@ -35,13 +36,13 @@ enum Application {
 pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     if let Some(server) = django(source) {
         return Some(server);
-    } else if source.has("manage.py") && !source.is_planned() {
+    } else if source.has("manage.py") && !source.follows(Rule::Frameworks) {
         return None;
     }
     let packages = Dependencies::python(source);
     let used = frameworks::find(source, runtime::PYTHON, &packages);
     let own_server = frameworks::server(&used)
-        .filter(|_| source.is_planned())
+        .filter(|_| source.follows(Rule::Frameworks))
         .map(|(command, file)| WebServer {
             command,
             package: "",
@@ -63,7 +64,7 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
 /// The script with the name of the application's package. Without it, the application has not been set up.
 fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
     let script = format!("{}.py", module.strip_suffix("/__init__.py")?);
-    let is_launcher = source.has_current_plan() && source.text(&script)?.contains("__main__");
+    let is_launcher = source.follows(Rule::Launchers) && source.text(&script)?.contains("__main__");
     is_launcher.then(|| WebServer {
         command: format!("python {}", quoted(&script)),
         package: "",
@@ -77,8 +78,8 @@ pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
         let (top, project) = pattern!(r"^(|\w+/)([^/.]+)/wsgi\.py$")
             .captures(path)
             .map(|found| found.extract::<2>().1.into())?;
-        let is_project =
-            source.has(&format!("{top}manage.py")) && (top.is_empty() || source.is_planned());
+        let is_project = source.has(&format!("{top}manage.py"))
+            && (top.is_empty() || source.follows(Rule::Frameworks));
         is_project.then_some((path, top, project))
     });
     let (path, top, project): (_, &str, &str) = files
@@ -131,8 +132,12 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
         })
     });
     let nested = nested.map(String::as_str).filter(|_| !has_own_server);
-    let packages = source.is_planned().then(|| Dependencies::python(source));
-    let scripts = SCRIPTS.into_iter().filter(|_| source.is_planned());
+    let packages = source
+        .follows(Rule::Frameworks)
+        .then(|| Dependencies::python(source));
+    let scripts = SCRIPTS
+        .into_iter()
+        .filter(|_| source.follows(Rule::Frameworks));
     let mut files = MODULES.into_iter().chain(scripts).chain(nested);
     files.find_map(|file| {
         Some((

@@ -9,6 +9,7 @@ use super::Product;
 use crate::needs::Survey;
 use crate::needs::variables::{Variable, Variables};
 use crate::pattern::{capture, compile, pattern};
+use crate::plan::rules::Rule;
 
 /// The variables of a database, with their credentials. Those such as `DB_HOST` belong to the main one.
 pub(super) fn templates(
@@ -35,7 +36,7 @@ pub(super) fn templates(
     let is_second = |(name, variable): &(&String, &Variable)| {
         let is_alias = pattern!(r"^(DIRECT|SQLALCHEMY|PRISMA|APP|DJANGO|PROD|PRODUCTION|A?SYNC)_")
             .is_match(name);
-        survey.source.has_current_plan()
+        survey.source.follows(Rule::CheckedDatabases)
             && variables.contains_key("DATABASE_URL")
             && name.ends_with("_DATABASE_URL")
             && !is_alias

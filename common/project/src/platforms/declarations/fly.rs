@@ -6,6 +6,7 @@ use super::{add_disk, image_of, program};
 use crate::Source;
 use crate::containers::docker::with_port;
 use crate::plan::draft::{Command, Draft, Process, WEB};
+use crate::plan::rules::Rule;
 
 pub(crate) const FILE: &str = "fly.toml";
 /// Keys that have no meaning here, or whose effect is automatic.
@@ -78,7 +79,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
                     draft.release = vec![Command::new(command, &reason)];
                 }
             }
-            "mounts" if source.has_current_plan() => {}
+            "mounts" if source.follows(Rule::PlatformFiles) => {}
             "mounts" => draft.notice(format!(
                 "{position}: `mounts` is not carried over: let the program write below its own directory, and run `pm keep APP PATH`"
             )),
@@ -86,7 +87,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
             name => draft.notice(format!("{position}: `{name}` is not carried over")),
         }
     }
-    if source.has_current_plan() {
+    if source.follows(Rule::PlatformFiles) {
         add_port_and_mounts(&root, draft);
     }
 }

@@ -1,0 +1,131 @@
+//! The rules of recognition that could change a running application, and the generation that introduced each rule.
+//!
+//! An application keeps the generation of its first deployment. A released generation is closed, so a new rule belongs
+//! to the newest. A warning changes no application, and needs no rule.
+
+use common::suggestions::{FIRST_PLAN, PLAN, RULES, SECOND_PLAN, THIRD_PLAN};
+
+/// A behavior that applications of earlier generations do not get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// Databases, variables, kept files and the port are concluded from the code.
+    Needs,
+    /// A framework's build steps and server apply, and replace servers for development.
+    Frameworks,
+    /// The installation of packages copes with outdated lock files, and with missing or unusual files.
+    TolerantInstall,
+    /// A language's version follows the base image, and the wheels of Python's packages.
+    FittedVersions,
+    /// The language's files replace a `Dockerfile` that is for development, or that is only partly translated.
+    SkipUnfitDockerfile,
+
+    /// The members of a workspace are built and run.
+    Workspaces,
+    /// Projects in Python and Go get their JavaScript build.
+    Assets,
+    /// The result of a JavaScript build decides on the site's directory or the server.
+    BuildResults,
+    /// The project's own start script runs: that of Gradle, or the one next to a Python package.
+    Launchers,
+    /// `engines.node` overrides a version file that contradicts it.
+    EnginesFirst,
+    /// Python's optional packages do not count as installed.
+    SkipOptionalPackages,
+    /// Further entries in the table of frameworks apply, such as the static export of Next.js.
+    FrameworkVariants,
+    /// Django and Phoenix get their missing secrets, and Rails gets its further databases.
+    FrameworkSettings,
+    /// `render.yaml`, `railway.json` and the disks of `fly.toml` are read, also for a Procfile or an image.
+    PlatformFiles,
+    /// A `Dockerfile` for production is built, even if it could be translated.
+    PreferDockerfile,
+    /// An image gets volumes for the paths in its compose file and its code.
+    ImageVolumes,
+    /// Schemas and `app.json` say which variables are required or generated.
+    DeclaredVariables,
+    /// The value for a URL or a debug switch depends on the expression that reads it.
+    ValuesFromUsage,
+    /// Drivers count in all languages, but a database is only created if the project would connect to it.
+    CheckedDatabases,
+    /// The path of an SQLite database is not guessed if the code or the first start contradicts it.
+    CheckedPaths,
+
+    /// The built Django project is asked where its static files are served.
+    BuiltDjangoSettings,
+}
+
+impl Rule {
+    /// The table of generations.
+    const fn since(self) -> Generation {
+        match self {
+            Self::Needs
+            | Self::Frameworks
+            | Self::TolerantInstall
+            | Self::FittedVersions
+            | Self::SkipUnfitDockerfile => Generation::First,
+            Self::Workspaces
+            | Self::Assets
+            | Self::BuildResults
+            | Self::Launchers
+            | Self::EnginesFirst
+            | Self::SkipOptionalPackages
+            | Self::FrameworkVariants
+            | Self::FrameworkSettings
+            | Self::PlatformFiles
+            | Self::PreferDockerfile
+            | Self::ImageVolumes
+            | Self::DeclaredVariables
+            | Self::ValuesFromUsage
+            | Self::CheckedDatabases
+            | Self::CheckedPaths => Generation::Second,
+            Self::BuiltDjangoSettings => Generation::Third,
+        }
+    }
+}
+
+/// A set of rules, which includes all earlier sets. An application without a plan has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Generation {
+    /// Concludes an application's needs from its code.
+    First,
+    /// Adds workspaces, the files of other platforms, and decisions after the build.
+    Second,
+    /// Takes a project's container files as its plan. New applications get it.
+    #[default]
+    Third,
+}
+
+impl Generation {
+    /// Reads the value of a variable that names a generation. Returns none for `off`.
+    #[must_use]
+    pub fn parse(value: &str) -> Option<Self> {
+        match value {
+            "off" => None,
+            FIRST_PLAN => Some(Self::First),
+            THIRD_PLAN => Some(Self::Third),
+            // Released programs read any other value this way.
+            _ => Some(Self::Second),
+        }
+    }
+
+    /// The generation that the variables of a release record; none if it has no plan.
+    pub fn of_release<'a>(variable: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
+        match variable(PLAN)? {
+            SECOND_PLAN => Self::parse(variable(RULES).unwrap_or(SECOND_PLAN)),
+            plan => Self::parse(plan),
+        }
+    }
+
+    /// The variables that record it in a manifest.
+    pub(crate) const fn variables(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::First => &[(PLAN, FIRST_PLAN)],
+            Self::Second => &[(PLAN, SECOND_PLAN)],
+            Self::Third => &[(PLAN, SECOND_PLAN), (RULES, THIRD_PLAN)],
+        }
+    }
+
+    pub(crate) fn has(self, rule: Rule) -> bool {
+        self >= rule.since()
+    }
+}
