@@ -274,7 +274,7 @@ impl Visitor {
         let faults: Vec<String> = faults.into_iter().flatten().take(NAMED_MAX).collect();
         (!faults.is_empty()).then(|| {
             format!(
-                "{}{} lacks style sheets or scripts: {}",
+                "{}{} lacks style sheets or scripts: {}; check that the build creates them and that the application serves them. Without an image, the node can serve them: name their directory under `static` in the manifest, which `pm init` writes",
                 page.origin().ascii_serialization(),
                 page.path(),
                 faults.join(", ")

@@ -25,6 +25,8 @@ for name in ("STATIC_ROOT", "MEDIA_ROOT"):
     if isinstance(getattr(own, name, None), pathlib.PurePath):
         globals()[name] = pathlib.Path(setting(name))
 "#;
+/// Another end, for a `STATIC_URL` that only the running settings know.
+const COMPUTED_URL: &str = include_str!("django_static.py");
 /// The wrapper's name is that of the settings with this ending. It is in the same package, so that imports happen in
 /// the same order.
 const SUFFIX: &str = "_paasmaker";
@@ -109,6 +111,30 @@ impl Settings {
         Some(format!("/{path}"))
     }
 
+    fn has_static_files(&self) -> bool {
+        let mut files = self.files.0.iter();
+        files.any(|file| file.text.contains("contrib.staticfiles"))
+    }
+
+    fn has_own_file_server(&self) -> bool {
+        let servers = pattern!(r"WhiteNoiseMiddleware|django_(on_)?heroku\.settings");
+        let mut uses = self.files.matches(servers);
+        uses.any(|found| found.is_unconditional())
+    }
+
+    /// The place of a `STATIC_URL` that is an expression, if the project leaves its static files to the platform.
+    fn computed_static_url(&self) -> Option<String> {
+        let (found, value) = self.value("STATIC_URL")?;
+        let without_comment = value.split('#').next()?.trim();
+        let is_fixed = match Vec::from_iter(without_comment.split(['"', '\''])).as_slice() {
+            ["", _, ""] => true,
+            // A variable with a default, such as `env("STATIC_URL", "/static/")`.
+            [call, name, _, _, ")"] => name.ends_with("STATIC_URL") && !call.contains('+'),
+            _ => false,
+        };
+        (!is_fixed && self.has_static_files() && !self.has_own_file_server()).then(|| found.place())
+    }
+
     /// Adds the wrapper, and serves the files that Django itself serves only for development.
     pub(super) fn adapt(&self, survey: &Survey<'_>, draft: &mut Draft) {
         let debug = self
@@ -116,7 +142,7 @@ impl Settings {
             .filter(|(_, value)| value.starts_with("True"))
             .map(|(found, _)| found.place());
         let media = self.media(survey, draft);
-        let Some(file) = self.files.0.first().filter(|_| self.is_adaptable) else {
+        let (true, Some(file)) = (self.is_adaptable, self.files.0.first()) else {
             if let Some(place) = debug {
                 draft.warn(format!("{place} turns on debug mode, which shows code and settings to every visitor: set `DEBUG = False` there"));
             }
@@ -132,24 +158,25 @@ impl Settings {
                 .trim_end_matches(".py")
                 .trim_end_matches("/__init__")
         );
-        let text = WRAPPER
+        let mut text = WRAPPER
             .replace("~/", &format!("~/{}", draft.prefix))
             .replace("{static}", STATIC_ROOT)
             .replace("{media}", &media.unwrap_or_default());
-        let text = if survey.source.follows(Rule::FrameworkSettings) {
-            text + MISSING_KEY + PATH_OBJECTS
-        } else {
-            text
-        };
-        if survey.source.follows(Rule::FrameworkSettings)
-            && self.files.find(pattern!("SECRET_KEY")).is_none()
-        {
-            generate(
-                survey.existing,
-                ("SECRET_KEY", SECRET_LENGTH),
-                &file.path,
-                draft,
-            );
+        if survey.source.follows(Rule::FrameworkSettings) {
+            text.extend([MISSING_KEY, PATH_OBJECTS]);
+            if self.files.find(pattern!("SECRET_KEY")).is_none() {
+                let key = ("SECRET_KEY", SECRET_LENGTH);
+                generate(survey.existing, key, &file.path, draft);
+            }
+        }
+        if let Some(place) = self.computed_static_url() {
+            if survey.source.follows(Rule::BuiltDjangoSettings) {
+                text.push_str(COMPUTED_URL);
+                let conclusion = "STATIC_URL is computed, so Django serves the static files";
+                draft.explain(&place, conclusion.to_owned());
+            } else {
+                draft.warn(format!("{place} computes STATIC_URL, so pages may lack style sheets: write a fixed path there, such as `\"/static/\"`"));
+            }
         }
         let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
         let summary = "these settings are used, with the cluster's hostnames, database and paths";
@@ -179,7 +206,7 @@ impl Settings {
         draft
             .prepare
             .retain(|command| !command.text.starts_with("python manage.py collectstatic"));
-        if self.files.find(pattern!(r"contrib\.staticfiles")).is_some() {
+        if self.has_static_files() {
             let position = draft
                 .prepare
                 .iter()
@@ -191,32 +218,27 @@ impl Settings {
             draft
                 .prepare
                 .insert(position.unwrap_or(draft.prepare.len()), collect);
-            let has_own_server = self
-                .files
-                .matches(pattern!(
-                    r"WhiteNoiseMiddleware|django_(on_)?heroku\.settings"
-                ))
-                .any(|found| found.is_unconditional());
-            served.extend(
-                self.prefix("STATIC_URL")
-                    .filter(|_| !has_own_server)
-                    .map(|prefix| (prefix, STATIC_ROOT.into())),
-            );
+            // A part of an expression may be another path, whose pages the node would hide.
+            let is_left_to_django = self.has_own_file_server()
+                || survey.source.follows(Rule::BuiltDjangoSettings)
+                    && self.computed_static_url().is_some();
+            if !is_left_to_django && let Some(prefix) = self.prefix("STATIC_URL") {
+                served.insert(prefix, STATIC_ROOT.into());
+            }
         }
         for (prefix, directory) in &served {
-            draft.explain(
-                &file.path,
-                format!(
-                    "the files in `{}` are served at {prefix}",
-                    directory.as_str().unwrap_or_default()
-                ),
-            );
+            let directory = directory.as_str().unwrap_or_default();
+            let conclusion = format!("the files in `{directory}` are served at {prefix}");
+            draft.explain(&file.path, conclusion);
         }
         let web = draft
             .processes
             .iter_mut()
             .find(|process| !process.is_worker);
-        if let Some(web) = web.filter(|_| !served.is_empty() && survey.source.is_recent_cluster()) {
+        if let Some(web) = web
+            && !served.is_empty()
+            && survey.source.is_recent_cluster()
+        {
             web.keys.insert("static", Value::Object(served));
         }
     }

@@ -263,7 +263,7 @@ async fn visit_names_missing_files_and_redirects_that_lead_nowhere() -> Result<(
     for (target, warning) in [
         (
             "'/in/'",
-            "/in/ lacks style sheets or scripts: /in/gone.css (404)\n",
+            "/in/ lacks style sheets or scripts: /in/gone.css (404); check that the build",
         ),
         (
             "'http://localhost:3000/in/'",

@@ -143,3 +143,26 @@ fn script_with_the_name_of_the_package_starts_it() {
 
     check(&files, &["`web` runs `python shop.py`"]);
 }
+
+/// D11
+#[test]
+fn django_serves_its_files_if_their_url_is_computed() {
+    let settings =
+        |url| format!("INSTALLED_APPS = ['django.contrib.staticfiles']\nSTATIC_URL = {url}\n");
+
+    for url in ["PREFIX + 'static/'", "'/shop/' + NAME", "f'{BASE}/static/'"] {
+        let settings = settings(url);
+        let files = django("Django", &settings);
+        check(&files, &["def static_files", "!served at", "!may lack"]);
+        assert_has(
+            &plan_for(&files, &first_plan()),
+            &["!def static_files", "settings.py:2 computes STATIC_URL"],
+        );
+    }
+    for url in ["'static/'  # It's fixed.", "env('STATIC_URL', '/static/')"] {
+        check(
+            &django("Django", &settings(url)),
+            &["!def static_files", "served at /static"],
+        );
+    }
+}
