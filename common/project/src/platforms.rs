@@ -5,6 +5,7 @@ pub(crate) mod apt;
 pub(crate) mod crontab;
 pub(crate) mod declarations;
 pub(crate) mod divio;
+pub(crate) mod document;
 pub(crate) mod dotcloud;
 pub(crate) mod ini;
 pub(crate) mod netlify;

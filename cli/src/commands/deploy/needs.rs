@@ -121,6 +121,7 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
             .extend(spec.volumes.iter().filter(|path| !is_kept(path)).cloned());
     }
     for setting in settings {
+        let is_of_manifest = setting.source.as_deref() == Some("manifest");
         // Until a deployment creates a service, only its variables show it.
         let (name, pending) = (&setting.name, setting.service_name());
         existing.databases.extend(pending.map(str::to_owned));
@@ -145,6 +146,8 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
             existing
                 .variables
                 .insert(name.to_string(), setting.value.unwrap_or_default());
+        } else if is_of_manifest {
+            existing.manifest_variables.insert(name.to_string());
         }
     }
 }

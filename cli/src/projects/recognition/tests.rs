@@ -20,7 +20,7 @@ const EXPECTED: [(&str, &[&str]); 40] = [
     ),
     (
         "app-json-trailing-comma",
-        &["app.json is not a JSON object", "exec node index.js"],
+        &["app.json is not valid JSON", "exec node index.js"],
     ),
     ("app-json-wrong-types", &["exec node index.js"]),
     (

@@ -46,6 +46,7 @@ impl VersionSource {
         range: impl IntoIterator<Item = Declared<'a>>,
     ) -> Vec<Declared<'a>> {
         let mut all = Vec::from_iter(declared::in_setting(source, self.name()));
+        all.extend(declared::in_variables(source, self.name()));
         all.extend(declared::in_own_files(source, self.files));
         all.extend(declared::in_shared_files(source, self.name()));
         all.extend(range);
@@ -177,18 +178,29 @@ impl VersionSource {
         }
         let wanted =
             significant_part(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
-        let command = common::software::add_command(&[self.plugin]).filter(|_| has.is_empty());
-        let command = command
-            .map(|command| format!("{command}, or for another version than the distribution's, "))
-            .unwrap_or_default();
+        let command = match common::software::add_command(&[self.plugin]) {
+            Some(command) if has.is_empty() => {
+                format!("{command}, or for another version than the distribution's, ")
+            }
+            Some(_) | None => String::new(),
+        };
         let has = if has.is_empty() { "none" } else { &has };
         draft.refuse(format!("{first_file} asks for {name} `{first}`, but the nodes have {has}: run {command}`mise install {name}@{wanted}` there as the agent's user"));
         Language::latest(self.plugin, reason)
     }
 
+    /// The series that a request names; none if it allows several.
+    fn series(&self, requested: &str) -> Option<String> {
+        if requested.contains(['<', '>', '^']) {
+            return None;
+        }
+        significant_part(requested, self.numbers)
+    }
+
     /// The newest version that a range names and allows, if the cluster's builds can fetch it.
     fn fetchable(&self, source: &Source<'_>, requested: &str) -> Option<String> {
-        let parts = requested.split(|one: char| !one.is_ascii_digit() && one != '.');
+        let parts =
+            requested.split(|character: char| !character.is_ascii_digit() && character != '.');
         let named = parts.map(|word| {
             range::numbers(word)
                 .into_iter()
@@ -203,8 +215,7 @@ impl VersionSource {
                 &[version.as_slice(), &[u32::MAX; 2]].concat(),
             )
         });
-        let version = significant_part(requested, self.numbers)
-            .filter(|_| !requested.contains(['<', '>', '^']));
+        let version = self.series(requested);
         let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
         if source.supports(Capability::Toolchains) && Tool::of_runtime(self.plugin).is_some() {
             return Some(version);
@@ -231,10 +242,7 @@ impl VersionSource {
             .iter()
             .find(|version| is_range && range::allows(requested, tilde, version));
         let Some(allowed) = allowed else {
-            let prefix = range::numbers(
-                &significant_part(requested, self.numbers)
-                    .filter(|_| !requested.contains(['<', '>', '^']))?,
-            );
+            let prefix = range::numbers(&self.series(requested)?);
             return installed
                 .iter()
                 .any(|version| version.starts_with(&prefix))
@@ -254,7 +262,7 @@ pub(crate) fn significant_part(requested: &str, numbers: usize) -> Option<String
     let requested = requested.replace("~> ", "~");
     let (lower, upper) = requested.split_once([',', ' ']).unwrap_or((&requested, ""));
     // Prefixes of the number: a name as in `temurin-17`, a `v`, or the operator of a range.
-    let first_digit = lower.find(|one: char| one.is_ascii_digit())?;
+    let first_digit = lower.find(|character: char| character.is_ascii_digit())?;
     let (first_digit, lower) = lower.split_at_checked(first_digit)?;
     let parts: Vec<&str> = lower.split(['.', '-', '+', '_']).collect();
     let parts = parts
@@ -274,7 +282,7 @@ pub(crate) fn significant_part(requested: &str, numbers: usize) -> Option<String
         let rest = end
             .split('.')
             .skip(1)
-            .all(|part| part.chars().all(|one| one == '0'));
+            .all(|part| part.chars().all(|character| character == '0'));
         return (is_next && rest).then(|| (*first).to_owned());
     }
     if !upper.trim().is_empty() || first_digit.contains('<') {

@@ -3,38 +3,44 @@
 //! Each platform has a file here, and a line in `PLATFORMS`. They apply to images and to the builds of languages alike.
 
 pub(crate) mod fly;
+mod nixpacks;
 mod railway;
 mod render;
+pub(crate) mod review;
 
 use common::application::image::absolute_path;
 use common::launch::quoted;
+use serde_json::{Value, json};
 
 use crate::Source;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft, Keys, Program};
 use crate::plan::rules::Rule;
+use crate::platforms::document::{Declaration, Reader};
 
-/// Adds the content of a platform's file.
-type Reader = fn(&Source<'_>, &mut Draft);
-
-/// The files, in the order in which they count.
-const PLATFORMS: [(&str, Reader); 3] = [
-    (fly::FILE, fly::add),
-    (render::FILE, render::add),
-    (railway::FILE, railway::add),
+/// The files in the order in which they count, each with the rule that it needs.
+const PLATFORMS: [(&str, Reader, Option<Rule>); 4] = [
+    (fly::FILE, fly::add, None),
+    (render::FILE, render::add, Some(Rule::PlatformFiles)),
+    ("railway.json", railway::add, Some(Rule::PlatformFiles)),
+    ("railway.toml", railway::add, Some(Rule::WholeDeclarations)),
 ];
 /// The directories in which these platforms have a project's code.
 const CODE_DIRECTORIES: [&str; 2] = ["/opt/render/project/src/", "/app/"];
 /// The directory of the package that stands in for a disk outside of it.
 const DISK: &str = "disk";
 
-/// Adds the first of these files that the project has.
+/// Adds the first of these files that the project has, and then `nixpacks.toml`.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let is_read =
-        |file: &str| source.has(file) && (file == fly::FILE || source.follows(Rule::PlatformFiles));
-    if let Some((file, add)) = PLATFORMS.into_iter().find(|(file, _)| is_read(file)) {
-        draft.platform_file = Some(file);
-        add(source, draft);
+    for (file, read, rule) in PLATFORMS {
+        if source.has(file) && rule.is_none_or(|rule| source.follows(rule)) {
+            draft.platform_file = Some(file);
+            Declaration::apply(source, file, read, draft);
+            break;
+        }
+    }
+    if source.follows(Rule::WholeDeclarations) && !draft.is_image() {
+        Declaration::apply(source, nixpacks::FILE, nixpacks::add, draft);
     }
 }
 
@@ -45,27 +51,51 @@ pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
     }
     let (mut processes, release) = (draft.processes.clone(), draft.release.clone());
     add(source, draft);
-    for process in &mut processes {
-        let mut declared = draft.processes.iter();
-        if let Some(same) = declared.rfind(|declared| declared.name == process.name) {
-            process.env.extend(same.env.clone());
+    let mut replaced = Vec::new();
+    for declared in std::mem::take(&mut draft.processes) {
+        if let Some(own) = processes.iter_mut().find(|own| own.name == declared.name) {
+            own.env.extend(declared.env);
+            if source.follows(Rule::WholeDeclarations) {
+                (own.keys, own.crons) = (declared.keys, declared.crons);
+            } else {
+                replaced.extend(declared.crons.into_iter().map(|cron| cron.reason));
+            }
         }
+        replaced.push(declared.reason);
     }
     draft.processes = processes;
     if !release.is_empty() {
-        draft.release = release;
+        let declared = std::mem::replace(&mut draft.release, release);
+        replaced.extend(declared.into_iter().map(|command| command.reason));
     }
+    replaced.retain(|place| !place.starts_with("Procfile"));
+    for place in replaced {
+        draft.notice(format!("{place}: the Procfile replaces this command"));
+    }
+}
+
+/// Counts the key that names a Dockerfile as used if that file is built.
+fn accept_dockerfile(parent: &Declaration, key: &str, draft: &Draft) -> Option<()> {
+    let build = image_of(draft)?.remove("build")?;
+    let built = build.get("dockerfile").and_then(Value::as_str);
+    let is_built =
+        |path: &str| path.trim_start_matches(['.', '/']) == built.unwrap_or("Dockerfile");
+    parent.read(key, |path| is_built(path).then_some(()))
+}
+
+/// The key of a type for the path of a health check.
+fn health(path: &str) -> Option<(&'static str, Value)> {
+    path.starts_with('/')
+        .then(|| ("health", json!({ "path": path })))
 }
 
 /// The parameters of the project's image, if it is built as one.
 fn image_of(draft: &Draft) -> Option<Keys> {
-    draft
-        .processes
-        .iter()
-        .find_map(|process| match &process.program {
-            Program::Image(keys) => Some(keys.clone()),
-            Program::Shell(_) | Program::Files(_) | Program::Pages(_) => None,
-        })
+    let mut processes = draft.processes.iter();
+    processes.find_map(|process| match &process.program {
+        Program::Image(keys) => Some(keys.clone()),
+        Program::Shell(_) | Program::Files(_) | Program::Pages(_) => None,
+    })
 }
 
 /// The program for a declared command. An image gets a shell only if the command needs one.
@@ -144,12 +174,8 @@ fn add_build(source: &Source<'_>, command: &str, reason: &str, draft: &mut Draft
         let text = script.and_then(|file| source.text(file));
         let command = script.map_or_else(|| step.to_owned(), |file| format!("bash {file}"));
         // Several services often have the same build.
-        if draft
-            .declared_build
-            .iter()
-            .chain(&draft.release)
-            .any(|known| known.text == command)
-        {
+        let mut earlier = draft.declared_build.iter().chain(&draft.release);
+        if earlier.any(|known| known.text == command) {
             continue;
         }
         if text.is_some_and(|text| migrates.is_match(&text)) || !is_plain && migrates.is_match(step)

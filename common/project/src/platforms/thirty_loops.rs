@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::plan::draft::database::Database;
 use crate::plan::draft::write::with_exec;
 use crate::plan::draft::{Command, Draft, Language, Process, Program};
+use crate::plan::rules::Rule;
 use crate::platforms::crontab;
 use crate::platforms::dotcloud::move_source;
 use crate::platforms::ini::{self, Entry};
@@ -203,7 +204,12 @@ impl Configuration {
         let file = self.get("environment", "requirements").or_else(default);
         let file = file.map(|file| format!(" -r {}", quoted(&format!("current/{file}"))));
         let server = server.map(|_| " gunicorn".to_owned());
-        let packages: String = server.into_iter().chain(file).collect();
+        let mut packages: String = server.into_iter().chain(file).collect();
+        // The environments of that time included it.
+        let hooks = ["postinstall", "postinstall_all"].map(|hook| source.text(hook));
+        if hooks.iter().flatten().any(|hook| hook.contains("setup.py")) {
+            packages.push_str(" 'setuptools<81'");
+        }
         if !packages.is_empty() {
             draft.prepare(format!(".venv/bin/pip install{packages}"), FILE);
         }
@@ -343,8 +349,23 @@ impl Configuration {
                 draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
             }
             draft.keep(MEDIA, FILE);
+        } else if serves_files && has_uploads(source) {
+            draft.keep(MEDIA, FILE);
         }
     }
+}
+
+/// True if the directory of uploads is kept already, or if a new application's code mentions it. Keeping it for all
+/// applications would tie each to one machine.
+fn has_uploads(source: &Source<'_>) -> bool {
+    // These applications do not record their generation.
+    if let Some(kept) = source.compose.existing.and_then(|own| own.kept.as_ref()) {
+        return kept.iter().any(|path| path.path().as_os_str() == MEDIA);
+    }
+    let code = |path: &String| path.strip_suffix(".py").and_then(|_| source.text(path));
+    let mut texts = source.paths.iter().filter_map(code);
+    source.follows(Rule::WholeDeclarations)
+        && texts.any(|text| text.contains("MEDIA_ROOT") || text.contains("/media"))
 }
 
 /// Adds a PostgreSQL with the variables of 30loops.

@@ -260,7 +260,7 @@ fn launch_command(words: &[String]) -> String {
 }
 
 /// Converts a duration such as `1m30s` to whole seconds, from one to an hour.
-pub(super) fn seconds(text: &str) -> Option<u64> {
+pub(crate) fn seconds(text: &str) -> Option<u64> {
     let mut seconds = 0_u64;
     for part in text
         .replace("ms", "x")

@@ -5,6 +5,8 @@ use common::suggestions::VERSIONS;
 use common::toolchain::{ANY, range};
 
 use crate::pattern::{capture, pattern};
+use crate::plan::rules::Rule;
+use crate::platforms::document::Declaration;
 use crate::{Source, toml_text};
 
 /// A version or a range as it is written, and the file that has it.
@@ -60,6 +62,12 @@ pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'
         lock.and_then(|text| Some((toml_text(&text, &["tools", tool, "version"])?, MISE_LOCK)));
     let listed = SHARED_FILES.into_iter().filter_map(|file| {
         let text = (source.read)(file)?;
+        let in_table = |name| toml_text(&text, &["tools", name, "version"]);
+        if source.follows(Rule::VersionVariables)
+            && let Some(version) = in_table(tool).or_else(|| in_table(alias?))
+        {
+            return Some((version, file));
+        }
         let mut lines = text.lines().filter_map(name_and_version);
         let (_, version) = lines.find(|(name, _)| *name == tool || Some(*name) == alias)?;
         Some((version.to_owned(), file))
@@ -67,14 +75,15 @@ pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'
     locked.into_iter().chain(listed).collect()
 }
 
-/// The first version that a tool's own files or the shared ones declare.
+/// The first version that a variable, a tool's own files or the shared ones declare.
 pub(crate) fn first<'a>(
     source: &Source<'_>,
     tool: &str,
     files: &[&'a str],
 ) -> Option<Declared<'a>> {
-    in_own_files(source, files)
+    in_variables(source, tool)
         .into_iter()
+        .chain(in_own_files(source, files))
         .chain(in_shared_files(source, tool))
         .next()
 }
@@ -123,6 +132,25 @@ pub(super) fn in_setting(source: &Source<'_>, tool: &str) -> Option<Declared<'st
     let (_, version) =
         entries.find(|(name, _)| name.trim_end_matches("js").trim_end_matches('.') == tool)?;
     Some((version.trim().to_owned(), VERSIONS))
+}
+
+/// The version in a variable such as `NODE_VERSION`: that of `render.yaml`, or else that of `nixpacks.toml`.
+pub(super) fn in_variables(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
+    source.follows(Rule::VersionVariables).then_some(())?;
+    let name = format!("{}_VERSION", tool.to_uppercase());
+    let of_nixpacks = format!("variables.NIXPACKS_{}", name.replace("JAVA", "JDK"));
+    let mut files = ["render.yaml", "nixpacks.toml"].into_iter();
+    files.find_map(|file| {
+        let root = Declaration::open(source, file).ok()?;
+        let paths = ["services", "projects.environments.services", "envVarGroups"];
+        let mut owners = paths.map(|path| root.all(path)).concat();
+        owners.retain(|owner| matches!(owner.text("rootDir"), None | Some("." | "./" | "")));
+        owners.sort_by_key(|owner| owner.text("type") != Some("web"));
+        let mut variables = owners.iter().flat_map(|owner| owner.all("envVars"));
+        let found = variables.find(|variable| variable.text("key") == Some(&name));
+        let version = found.map_or(root.text(&of_nixpacks), |found| found.text("value"))?;
+        Some((version.to_owned(), file))
+    })
 }
 
 #[cfg(test)]

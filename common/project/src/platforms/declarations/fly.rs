@@ -1,149 +1,120 @@
-//! `fly.toml`: processes and variables.
+//! `fly.toml`: processes, variables, disks, and the arguments of an image's build.
 
-use toml::de::{DeTable, DeValue};
+use common::application::StopSignal;
+use serde_json::{Map, Value, json};
 
-use super::{add_disk, image_of, program};
+use super::{accept_dockerfile, add_disk, image_of, program};
 use crate::Source;
+use crate::containers::compose::commands::seconds;
 use crate::containers::docker::with_port;
-use crate::plan::draft::{Command, Draft, Process, WEB};
+use crate::plan::draft::{Command, Draft, Process, Program, WEB};
 use crate::plan::rules::Rule;
+use crate::platforms::document::Declaration;
 
-pub(crate) const FILE: &str = "fly.toml";
-/// Keys that have no meaning here, or whose effect is automatic.
-const IGNORED_KEYS: [&str; 8] = [
-    "app",
-    "primary_region",
-    "build",
-    "http_service",
-    "services",
-    "vm",
-    "kill_signal",
-    "kill_timeout",
-];
+pub(super) const FILE: &str = "fly.toml";
 
-/// Adds the content of the file, if it exists.
-pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let Some(text) = source.text(FILE) else {
+pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
+    root.ignore("app primary_region");
+    for (variable, value) in root.texts("env.*") {
+        draft.set(&variable.key, value);
+    }
+    for (key, command) in root.texts("deploy.release_command") {
+        draft.release = vec![Command::new(command, &key.place)];
+    }
+    accept_dockerfile(root, "build.dockerfile", draft);
+    let mut service = root.get("http_service");
+    if service.or_else(|| root.get("services")).is_none() {
+        draft.notice(format!("{FILE} declares no service, but here the application gets a hostname: `pm route access` restricts it"));
+    }
+    if source.follows(Rule::WholeDeclarations) {
+        let mut listed = root.all("services").into_iter();
+        service = service.or_else(|| listed.find(|service| is_http(service)));
+        add_build_options(root, draft);
+        add_stop(root, draft);
+    } else if root.get("processes").is_some() && !draft.is_image() {
+        // Under earlier rules, even an empty list removes the command of a translated Dockerfile.
+        draft.processes.clear();
+    }
+    let port = service.and_then(|service| service.read("internal_port", |port| port.parse().ok()));
+    let port: u16 = port.unwrap_or(8080);
+    let served = service.and_then(|service| service.text("processes"));
+    add_processes(root, served, port, draft);
+    if !source.follows(Rule::PlatformFiles) {
         return;
-    };
-    let line = |position: usize| {
-        let before = text.get(..position).unwrap_or_default();
-        format!("{FILE}:{}", before.lines().count().max(1))
-    };
-    let root = match DeTable::parse(&text) {
-        Ok(root) => root.into_inner(),
-        Err(error) => {
-            let position = error.span().map_or(0, |span| span.start);
-            draft.notice(format!(
-                "{}: {}, so the file is left out",
-                line(position),
-                error.message()
-            ));
-            return;
-        }
-    };
-    for (key, value) in &root {
-        let position = line(key.span().end);
-        let table = value.get_ref().as_table();
-        let mut entries: Vec<_> = table.into_iter().flatten().collect();
-        entries.sort_by_key(|(name, _)| name.span().start);
-        let texts = entries.iter().filter_map(|(name, value)| {
-            let name: &str = name.get_ref();
-            Some((name, written(value.get_ref())?, line(value.span().end)))
-        });
-        match &**key.get_ref() {
-            "env" => {
-                // The platform chooses the port.
-                for (name, value, _) in texts.filter(|(name, _, _)| *name != "PORT") {
-                    draft.set(name, value);
-                }
-            }
-            "processes" => {
-                let texts: Vec<_> = texts.collect();
-                let exists = |name: &str| texts.iter().any(|(one, _, _)| *one == name);
-                let default = [WEB, "app"].into_iter().find(|name| exists(name));
-                let first = texts.first().map(|(name, _, _)| *name);
-                let public = served(&root).or(default).or(first);
-                // These replace the command of an image.
-                let image = image_of(draft);
-                draft.processes.clear();
-                for (name, command, reason) in &texts {
-                    let (command, _) = with_port(command, &port(&root));
-                    let mut process = Process::new(name, program(image.as_ref(), &command), reason);
-                    process.is_worker = public != Some(*name);
-                    draft.processes.push(process);
-                }
-            }
-            "deploy" => {
-                for (_, command, reason) in texts.filter(|(name, _, _)| *name == "release_command") {
-                    draft.release = vec![Command::new(command, &reason)];
-                }
-            }
-            "mounts" if source.follows(Rule::PlatformFiles) => {}
-            "mounts" => draft.notice(format!(
-                "{position}: `mounts` is not carried over: let the program write below its own directory, and run `pm keep APP PATH`"
-            )),
-            name if IGNORED_KEYS.contains(&name) => {}
-            name => draft.notice(format!("{position}: `{name}` is not carried over")),
-        }
     }
-    if source.follows(Rule::PlatformFiles) {
-        add_port_and_mounts(&root, draft);
+    root.ignore("mounts.source");
+    for (_, path) in root.texts("mounts.destination") {
+        add_disk(path, FILE, draft);
     }
-}
-
-fn add_port_and_mounts(root: &DeTable<'_>, draft: &mut Draft) {
-    let mounts = value(root, "mounts");
-    let listed = mounts.and_then(DeValue::as_array).into_iter().flatten();
-    for mount in listed.map(|mount| mount.get_ref()).chain(mounts) {
-        if let Some(path) = mount
-            .as_table()
-            .and_then(|mount| value(mount, "destination")?.as_str())
-        {
-            add_disk(path, FILE, draft);
-        }
-    }
-    if draft.is_image()
-        && value(root, "http_service").is_some()
-        && let Ok(port) = port(root).parse::<u16>()
-        && let Some(web) = draft
-            .processes
-            .iter_mut()
-            .find(|process| !process.is_worker)
-    {
+    let has_port = draft.is_image() && service.is_some();
+    let mut processes = draft.processes.iter_mut();
+    if has_port && let Some(web) = processes.find(|process| !process.is_worker) {
         web.keys.insert("port", port.into());
     }
 }
 
-/// The process that gets the requests.
-fn served<'a>(root: &'a DeTable<'_>) -> Option<&'a str> {
-    let service = value(root, "http_service")?.as_table()?;
-    value(service, "processes")?
-        .as_array()?
-        .first()?
-        .get_ref()
-        .as_str()
+/// The stage of the Dockerfile that the file names.
+pub(crate) fn stage(source: &Source<'_>) -> Option<String> {
+    let root = Declaration::open(source, FILE).ok()?;
+    let stage = root.text("build.build-target")?.to_lowercase();
+    source.follows(Rule::WholeDeclarations).then_some(stage)
 }
 
-/// The port that programs are configured for.
-fn port(root: &DeTable<'_>) -> String {
-    let service = value(root, "http_service").and_then(DeValue::as_table);
-    let port = service.and_then(|service| written(value(service, "internal_port")?));
-    port.unwrap_or_else(|| "8080".to_owned())
-}
-
-fn value<'a, 'b>(table: &'a DeTable<'b>, name: &str) -> Option<&'a DeValue<'b>> {
-    let mut entries = table.iter();
-    let (_, value) = entries.find(|(key, _)| &**key.get_ref() == name)?;
-    Some(value.get_ref())
-}
-
-fn written(value: &DeValue<'_>) -> Option<String> {
-    match value {
-        DeValue::String(text) => Some(text.to_string()),
-        DeValue::Integer(number) => Some(number.as_str().to_owned()),
-        DeValue::Float(number) => Some(number.as_str().to_owned()),
-        DeValue::Boolean(is_true) => Some(is_true.to_string()),
-        DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,
+/// True for an entry of `services` that takes web requests, or does not say.
+fn is_http(service: &Declaration) -> bool {
+    let web = |port| ["80", "443"].contains(&port).then_some(());
+    let mut ports = service.all("ports");
+    ports.retain(|entry| entry.read("port", web).is_some());
+    for entry in &ports {
+        entry.ignore("handlers");
+        service.ignore("protocol");
     }
+    !ports.is_empty() || service.get("ports").is_none() && !service.children.is_empty()
+}
+
+/// Replaces the command of an image, if the file has processes. `served` is the one that its service names.
+fn add_processes(root: &Declaration, served: Option<&str>, port: u16, draft: &mut Draft) {
+    let declared = Vec::from_iter(root.texts("processes.*"));
+    let Some((first, _)) = declared.first() else {
+        return;
+    };
+    let exists = |name: &&str| declared.iter().any(|(entry, _)| entry.key == *name);
+    let public = served.or_else(|| [WEB, "app"].into_iter().find(exists));
+    let image = image_of(draft);
+    draft.processes.clear();
+    for (entry, command) in &declared {
+        let (command, _) = with_port(command, &port.to_string());
+        let mut process = Process::new(&entry.key, program(image.as_ref(), &command), &entry.place);
+        process.is_worker = public.unwrap_or(&first.key) != entry.key;
+        draft.processes.push(process);
+    }
+}
+
+fn add_build_options(root: &Declaration, draft: &mut Draft) {
+    for process in &mut draft.processes {
+        if let Program::Image(keys) = &mut process.program
+            && let Some(Value::Object(build)) = keys.get_mut("build")
+        {
+            // `stage` has read it.
+            root.ignore("build.build-target");
+            for (argument, value) in root.texts("build.args.*") {
+                if let Value::Object(all) = build.entry("args").or_insert_with(|| json!({})) {
+                    all.insert(argument.key.clone(), value.into());
+                }
+            }
+        }
+    }
+}
+
+fn add_stop(root: &Declaration, draft: &mut Draft) {
+    // Manifests cannot name this signal.
+    let parse = |name| StopSignal::parse(name).filter(|signal| *signal != StopSignal::Winch);
+    let signal = root.read("kill_signal", parse);
+    let mut stop = Map::from_iter(signal.map(|signal| ("signal".to_owned(), json!(signal))));
+    let grace = root.read("kill_timeout", |text| {
+        let has_unit = text.ends_with(char::is_alphabetic);
+        seconds(&format!("{text}{}", if has_unit { "" } else { "s" }))
+    });
+    stop.extend(grace.map(|grace| ("grace".to_owned(), format!("{grace}s").into())));
+    draft.stop = (!stop.is_empty()).then(|| stop.into());
 }

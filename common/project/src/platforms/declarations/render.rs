@@ -1,97 +1,104 @@
 //! `render.yaml`: services with their commands, variables and disks, and databases.
 
-use common::cron::Schedule;
-use common::manifest::parse_foreign;
+use common::launch::quoted;
 use common::manifest::service::{POSTGRES, REDIS};
-use common::manifest::tree::Node;
+use common::manifest::variable_name;
+use common::network::Network;
 use serde_json::json;
 
-use super::{add_build, add_disk, image_of, program};
+use super::{accept_dockerfile, add_build, add_disk, health, image_of, program};
 use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::plan::draft::database::Database;
-use crate::plan::draft::{Command, Cron, Draft, Keys, Process, Program, WEB, label};
+use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB, label};
+use crate::plan::rules::Rule;
+use crate::platforms::document::Declaration;
 use crate::{Source, needs};
 
 pub(super) const FILE: &str = "render.yaml";
-/// The keys of a service that are read, or have no meaning here.
-const KNOWN_KEYS: [&str; 19] = [
-    "type",
-    "name",
-    "runtime",
-    "env",
-    "plan",
-    "region",
-    "repo",
-    "branch",
-    "autoDeploy",
-    "autoDeployTrigger",
-    "rootDir",
-    "buildCommand",
-    "startCommand",
-    "dockerCommand",
-    "preDeployCommand",
-    "staticPublishPath",
-    "healthCheckPath",
-    "schedule",
-    "disk",
-];
 
 /// The file, and the image if the project is built as one.
 struct Blueprint<'a> {
     source: &'a Source<'a>,
-    root: &'a Node,
+    root: &'a Declaration,
     image: Option<Keys>,
 }
 
-pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let root = match parse_foreign(&source.text(FILE).unwrap_or_default()) {
-        Ok((root, _)) => root,
-        Err(fault) => return draft.leave_out(format!("{FILE}:{}: {}", fault.line, fault.message)),
-    };
+pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
+    root.ignore("projects.name projects.environments.name");
     let blueprint = Blueprint {
         source,
-        root: &root,
+        root,
         image: image_of(draft),
     };
-    let (caches, mut services): (Vec<&Node>, Vec<&Node>) = blueprint
-        .list("services")
-        .partition(|service| matches!(text(service, "type"), Some("keyvalue" | "redis")));
-    for node in blueprint.list("databases") {
-        let image = format!(
-            "postgres:{}",
-            text(node, "postgresMajorVersion").unwrap_or_default()
-        );
+    let (caches, mut services): (Vec<_>, Vec<_>) = list(root, "services")
+        .into_iter()
+        .partition(|service| matches!(service.text("type"), Some("keyvalue" | "redis")));
+    for node in list(root, "databases") {
+        let version = node.text("postgresMajorVersion").unwrap_or_default();
+        let image = format!("postgres:{version}");
         add_database(database(node, POSTGRES).with_image(&image, source), draft);
     }
     for node in caches {
         add_database(database(node, REDIS), draft);
     }
     // The first service for requests becomes `web`.
-    services.sort_by_key(|service| text(service, "type") != Some("web"));
+    services.sort_by_key(|service| service.text("type") != Some("web"));
     let mut is_first = true;
     for service in services {
-        let name = text(service, "name").unwrap_or("worker");
-        let is_here =
-            text(service, "rootDir").is_none_or(|directory| [".", "./", ""].contains(&directory));
+        let name = service.text("name").unwrap_or("worker");
+        let is_here = [".", "./", ""].contains(&service.text("rootDir").unwrap_or_default());
         if is_here && (is_first || service.get("image").is_none()) {
             blueprint.add_service(service, if is_first { WEB } else { name }, draft);
             is_first = false;
         } else {
-            draft.warn(format!("{}: `{name:.80}` has other code, and is left out: deploy it as a separate application", place(service)));
+            service.ignore("*");
+            draft.warn(format!("{}: `{name:.80}` has other code, and is left out: deploy it as a separate application", service.place));
         }
     }
 }
 
-fn text<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
-    node.get(key)?.text()
+/// The resources of a kind, at the top or in the first environment of each project.
+pub(super) fn list<'a>(root: &'a Declaration, kind: &str) -> Vec<&'a Declaration> {
+    let projects = root.all("projects").into_iter();
+    let environments = projects.filter_map(|project| project.get("environments"));
+    let parents = [root].into_iter().chain(environments);
+    let all = parents.flat_map(|parent| parent.all(kind));
+    all.filter(|item| !item.children.is_empty()).collect()
 }
 
-fn place(node: &Node) -> String {
-    format!("{FILE}:{}", node.position.line)
+/// The beginning of a web service's list of allowed addresses, unless it admits everyone.
+pub(super) fn allow_list(service: &Declaration) -> Option<&Declaration> {
+    let mut sources = service.texts("ipAllowList.source");
+    let is_open = sources.any(|(_, network)| network == "0.0.0.0/0");
+    let applies = !is_open && service.text("type") == Some("web");
+    applies.then(|| service.get("ipAllowList"))?
 }
 
-fn database(node: &Node, plugin: &'static str) -> Database {
-    Database::new(text(node, "name").unwrap_or("db"), plugin, &place(node))
+/// Carries a restriction of access over to a type. `review` refuses a list that this leaves out.
+fn restrict(service: &Declaration, name: &str, draft: &mut Draft) {
+    draft.restrictions.entry(label(name)).or_default();
+    let mut key = ("public", json!(false));
+    if let Some(first) = allow_list(service) {
+        let parse = |entry: &Declaration| entry.text("source")?.parse::<Network>().ok();
+        let networks: Option<Vec<_>> = service.all("ipAllowList").into_iter().map(parse).collect();
+        match networks {
+            Some(networks) => key = ("access", json!({ "networks": networks })),
+            // An empty list admits nobody.
+            None if first.children.is_empty() && first.text("").is_none() => {}
+            None => return,
+        }
+        draft.used.insert(first.place.clone());
+        draft.explain(&first.place, format!("access to `{name}` is restricted"));
+    } else if service.text("type") != Some("pserv") {
+        return;
+    }
+    draft.restrictions.insert(label(name), Some(key));
+}
+
+fn database(node: &Declaration, plugin: &'static str) -> Database {
+    // Databases have no public address here.
+    node.ignore("plan region ipAllowList");
+    Database::new(node.text("name").unwrap_or("db"), plugin, &node.place)
 }
 
 /// Adds a database in place of the one that a compose file has for development.
@@ -103,106 +110,107 @@ fn add_database(database: Database, draft: &mut Draft) {
 }
 
 impl Blueprint<'_> {
-    /// The resources of a kind, at the top or in the first environment of each project.
-    fn list<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Node> {
-        let projects = self.root.one_or_more("projects");
-        let environments =
-            projects.filter_map(|project| project.one_or_more("environments").next());
-        [self.root]
-            .into_iter()
-            .chain(environments)
-            .flat_map(move |parent| parent.one_or_more(kind))
-    }
-
-    fn add_service(&self, service: &Node, name: &str, draft: &mut Draft) {
-        let reason = place(service);
-        let runtime = text(service, "runtime").or_else(|| text(service, "env"));
+    fn add_service(&self, service: &Declaration, name: &str, draft: &mut Draft) {
+        let reason = &service.place;
+        service
+            .ignore("plan region repo branch autoDeploy autoDeployTrigger disk.name ipAllowList");
+        accept_dockerfile(service, "dockerfilePath", draft);
+        if self.source.follows(Rule::WholeDeclarations) {
+            restrict(service, name, draft);
+        }
+        let runtime = service.text("runtime").or_else(|| service.text("env"));
         // Commands for an image do not work without it, and those for a language may not work in one.
         let has_commands = self.image.is_some() == matches!(runtime, Some("docker" | "image"));
-        let command = |key| text(service, key).and_then(|command| has_commands.then_some(command));
+        let command = |key| has_commands.then(|| service.text(key)).flatten();
         let start = command("startCommand").or_else(|| command("dockerCommand"));
-        if let Some(build) = command("buildCommand")
-            && self.image.is_none()
+        if self.image.is_none()
+            && let Some(build) = command("buildCommand")
         {
-            add_build(self.source, build, &reason, draft);
+            add_build(self.source, build, reason, draft);
         }
         if name == WEB {
             draft
                 .release
-                .extend(command("preDeployCommand").map(|command| Command::new(command, &reason)));
+                .extend(command("preDeployCommand").map(|command| Command::new(command, reason)));
         }
         let site = command("staticPublishPath")
             .map(|root| Program::Files(root.trim_start_matches("./").to_owned()));
-        if let Some(runspec) = text(service, "schedule") {
-            add_cron((runspec, start), &reason, draft);
+        let mut variables = self.variables(service);
+        if let Some(runspec) = service.text("schedule") {
+            let exports = self.take_exports(&mut variables, draft);
+            let command = start.map(|command| format!("{exports}{command}"));
+            let added = command.and_then(|command| draft.add_cron(runspec, &command, reason));
+            if added.is_none() {
+                draft.warn(format!(
+                    "{reason}: the cron is left out: add it with `pm cron add APP`"
+                ));
+            }
         } else if let Some(program) = site.or_else(|| Some(program(self.image.as_ref(), start?))) {
-            let mut process = Process::new(name, program, &reason);
-            process.is_worker = text(service, "type") != Some("web");
+            let mut process = Process::new(name, program, reason);
+            process.is_worker = service.text("type") != Some("web");
             draft.processes.retain(|other| other.name != process.name);
-            draft.processes.insert(
-                if name == WEB {
-                    0
-                } else {
-                    draft.processes.len()
-                },
-                process,
-            );
+            let end = draft.processes.len();
+            let position = if name == WEB { 0 } else { end };
+            draft.processes.insert(position, process);
         } else if name != WEB {
             return draft.warn(format!(
                 "{reason}: `{name:.80}` has no command for this build, and is left out"
             ));
         }
-        if let Some(path) = text(service, "healthCheckPath").filter(|path| path.starts_with('/'))
-            && let Some(process) = draft
-                .processes
-                .iter_mut()
-                .find(|process| process.name == name)
-        {
-            process.keys.insert("health", json!({ "path": path }));
+        if let Some(process) = draft.processes.iter_mut().find(|own| own.name == name) {
+            process.keys.extend(service.read("healthCheckPath", health));
         }
-        for variable in self.variables(service) {
+        for variable in variables {
             self.add_variable(variable, name, draft);
         }
-        if let Some(path) = service.get("disk").and_then(|disk| text(disk, "mountPath")) {
-            add_disk(path, &reason, draft);
-        }
-        let others = service
-            .entries()
-            .iter()
-            .filter(|entry| entry.key != "envVars" && !KNOWN_KEYS.contains(&entry.key.as_str()));
-        for entry in others {
-            draft.notice(format!(
-                "{FILE}:{}: `{:.80}` is not carried over",
-                entry.position.line, entry.key
-            ));
+        if let Some(path) = service.text("disk.mountPath") {
+            add_disk(path, reason, draft);
         }
     }
 
     /// The variables of a service, with those of its groups.
-    fn variables<'a>(&'a self, service: &'a Node) -> impl Iterator<Item = &'a Node> {
-        let is_used = |group: &&Node| {
-            service
-                .one_or_more("envVars")
-                .any(|variable| text(variable, "fromGroup") == text(group, "name"))
-        };
-        let groups = self.list("envVarGroups").filter(is_used);
-        groups
-            .chain([service])
-            .flat_map(|owner| owner.one_or_more("envVars"))
+    fn variables<'a>(&'a self, service: &'a Declaration) -> Vec<&'a Declaration> {
+        let mut owners = list(self.root, "envVarGroups");
+        owners.retain(|group| {
+            let is_group = |name| (Some(name) == group.text("name")).then_some(());
+            let mut names = service.all("envVars.fromGroup").into_iter();
+            names.any(|name| name.read("", is_group).is_some())
+        });
+        owners.push(service);
+        Vec::from_iter(owners.iter().flat_map(|owner| owner.all("envVars")))
     }
 
-    fn add_variable(&self, variable: &Node, process: &str, draft: &mut Draft) {
-        let Some((name, existing)) = text(variable, "key").zip(self.source.existing) else {
+    /// Turns the plain variables of a cron into the beginning of its command, because it shares the others with `web`.
+    fn take_exports(&self, variables: &mut Vec<&Declaration>, draft: &mut Draft) -> String {
+        let mut exports = Vec::new();
+        variables.retain(|variable| {
+            let Some((name, value)) = variable.text("key").zip(variable.text("value")) else {
+                return true;
+            };
+            let is_shared = draft.env.get(name).is_some_and(|shared| shared == value);
+            if is_shared || variable_name(name).is_err() {
+                return true;
+            }
+            let is_separate = self.source.follows(Rule::WholeDeclarations);
+            if is_separate {
+                exports.push(format!("export {name}={}; ", quoted(value)));
+            } else if draft.env.contains_key(name) {
+                draft.warn(format!("{FILE}: a cron's `{name}` replaces that of `web`"));
+            }
+            !is_separate
+        });
+        exports.concat()
+    }
+
+    fn add_variable(&self, variable: &Declaration, process: &str, draft: &mut Draft) {
+        let Some((name, existing)) = variable.text("key").zip(self.source.existing) else {
             return;
         };
-        let origin = variable
-            .get("fromDatabase")
-            .or_else(|| variable.get("fromService"));
-        let part = |key| origin.and_then(|origin| text(origin, key));
-        let database = draft
-            .databases
-            .iter_mut()
-            .find(|database| Some(database.name.as_str()) == part("name"));
+        variable.ignore("sync fromService.type");
+        let origin = variable.get("fromDatabase").or(variable.get("fromService"));
+        let part = |key| origin.and_then(|origin| origin.text(key));
+        let mut databases = draft.databases.iter_mut();
+        let database = databases.find(|database| Some(database.name.as_str()) == part("name"));
         let own_address = match part("envVarKey") {
             Some("RENDER_EXTERNAL_URL") => Some(URL),
             Some("RENDER_EXTERNAL_HOSTNAME") => Some("${{app.hostname}}"),
@@ -210,25 +218,24 @@ impl Blueprint<'_> {
         };
         if let Some((database, template)) = database.zip(part("property").and_then(credential)) {
             database.set(name, template);
-        } else if let Some(value) = text(variable, "value").or(own_address) {
+        } else if let Some(value) = variable.text("value").or(own_address) {
             // Those of `web` are also for the build, the release commands and the crons.
-            let own = draft
-                .processes
-                .iter_mut()
-                .find(|own| process != WEB && own.name == label(process));
+            let mut processes = draft.processes.iter_mut();
+            let own = processes.find(|own| process != WEB && own.name == label(process));
             own.map_or(&mut draft.env, |own| &mut own.env)
                 .insert(name.to_owned(), value.to_owned());
-        } else if text(variable, "generateValue")
+        } else if variable
+            .text("generateValue")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
         {
-            needs::generate(existing, (name, SECRET_LENGTH), &place(variable), draft);
+            needs::generate(existing, (name, SECRET_LENGTH), &variable.place, draft);
         } else if !existing.variables.contains_key(name)
             && !draft.has_variable(name)
             && !draft.needs.generated.contains_key(name)
         {
             draft.warn(format!(
                 "{}: `{name}` has no value: run `pm env set APP {name}`",
-                place(variable)
+                variable.place
             ));
         }
     }
@@ -246,21 +253,4 @@ fn credential(property: &str) -> Option<&'static str> {
         "database" => "{database}",
         _ => return None,
     })
-}
-
-fn add_cron((runspec, command): (&str, Option<&str>), reason: &str, draft: &mut Draft) {
-    match (
-        Schedule::parse(runspec),
-        command,
-        draft.processes.first_mut(),
-    ) {
-        (Ok(_), Some(command), Some(process)) => process.crons.push(Cron {
-            runspec: runspec.to_owned(),
-            command: command.to_owned(),
-            reason: reason.to_owned(),
-        }),
-        _ => draft.warn(format!(
-            "{reason}: the cron is left out: add it with `pm cron add APP`"
-        )),
-    }
 }

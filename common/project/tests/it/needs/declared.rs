@@ -42,7 +42,7 @@ envVarGroups: [{name: shared, envVars: [{key: REGION, value: north}]}]
 ";
 
 /// The manifest and the plan of a new application on a cluster with these runtimes.
-fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &Existing) -> String {
+pub(super) fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &Existing) -> String {
     let found = detect_with(files, runtimes, Approach::Best, Some(existing)).unwrap();
     let text = &found.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
@@ -53,7 +53,7 @@ fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &Existing) ->
 }
 
 #[track_caller]
-fn check_new(files: &Files<'_>, expected: &[&str]) {
+pub(super) fn check_new(files: &Files<'_>, expected: &[&str]) {
     assert_has(&new_plan(files, &[], &Existing::default()), expected);
 }
 
@@ -162,7 +162,7 @@ fn render_gives_commands_variables_databases_and_the_disk() {
             "`main` is a PostgreSQL",
             "STORE: \"{url}\"",
             "QUEUE: \"{url}\"",
-            "`numInstances` is not carried over",
+            "`services.numInstances` is not carried over",
             "`docs` has other code",
             "!is not read",
         ],
@@ -224,7 +224,7 @@ fn railway_gives_commands_and_names_what_is_left_out() {
             "!npm ci",
             "`web` runs `node out.js`",
             "`node up.js` runs before",
-            "`numReplicas` is not carried",
+            "`deploy.numReplicas` is not carried",
             "!cronSchedule",
         ],
     );
@@ -243,7 +243,12 @@ fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
             detect_with(&files[..2], &[], Approach::Best, Some(&Existing::default())).unwrap_err();
 
         assert_has(&refusal.to_string(), &[cause]);
-        check(&files, &[cause, "`web` runs `node main.js`"]);
+        let deployed = Existing {
+            generation: project::Generation::Second,
+            ..Existing::default()
+        };
+        let plan = super::plan_for(&files, &deployed);
+        assert_has(&plan, &[cause, "`web` runs `node main.js`"]);
     }
 }
 

@@ -1,0 +1,236 @@
+//! A file of another platform as a tree that records which of its values were used, for TOML, YAML and JSON alike.
+//!
+//! A path has dots between its keys, and leads through every item of a list. Finding a value does not use it; taking
+//! its text does. So `unused` also has the values of the wrong type, and those that a reader has rejected.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::iter::repeat;
+
+use common::manifest::parse_foreign;
+use common::manifest::tree::Node;
+use serde_json::Value;
+use toml::de::{DeTable, DeValue};
+
+use crate::Source;
+use crate::plan::draft::Draft;
+
+/// The largest file: twice as much as fits into a manifest.
+const FILE_MAX_BYTES: usize = 512 * 1024;
+/// The most unused keys of a file that the plan names. More would hide its other lines.
+const NAMED_MAX: usize = 50;
+/// The most characters of a key that are kept: more than any valid name has.
+const KEY_MAX: usize = 512;
+
+/// Adds the content of a file to a draft.
+pub(crate) type Reader = fn(&Source<'_>, &Declaration, &mut Draft);
+/// Gives the place of an offset in a file.
+type Locate<'a> = &'a dyn Fn(usize) -> String;
+/// The name of a JSON file, and the texts between its quotation marks, each with its line.
+type Words<'a> = (&'a str, &'a BTreeSet<(&'a str, u32)>);
+
+/// A value with its key. A list is one declaration for each item, all with the list's key.
+#[derive(Default)]
+pub(crate) struct Declaration {
+    pub(crate) key: String,
+    /// The file and the line, as in `fly.toml:3`.
+    pub(crate) place: String,
+    pub(crate) children: Vec<Self>,
+    /// True for an item of a list in JSON.
+    pub(crate) is_item: bool,
+    scalar: Option<String>,
+    is_used: Cell<bool>,
+}
+
+impl Declaration {
+    /// Reads a file in the format of its extension. The error begins with the place of the fault.
+    pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, String> {
+        let text = source.text(file).ok_or(format!("{file} cannot be read"))?;
+        if text.len() > FILE_MAX_BYTES {
+            return Err(format!("{file} has over {FILE_MAX_BYTES} bytes"));
+        }
+        let mut top = Self::default();
+        match file.rsplit('.').next() {
+            Some("toml") => {
+                let ends = Vec::from_iter(text.match_indices('\n').map(|(end, _)| end));
+                let line = |offset| ends.partition_point(|end| *end < offset).saturating_add(1);
+                let place = |offset| format!("{file}:{}", line(offset));
+                let root = DeTable::parse(&text).map_err(|error| {
+                    let offset = error.span().map_or(0, |span| span.start);
+                    format!("{}: {}", place(offset), error.message())
+                })?;
+                top.add_toml(("", 0), &DeValue::Table(root.into_inner()), &place);
+            }
+            Some("json") => {
+                let root = serde_json::from_str(&text)
+                    .map_err(|error| format!("{file} is not valid JSON: {error}"))?;
+                let lines = text.lines().zip(1..);
+                let words = lines.flat_map(|(line, number)| line.split('"').zip(repeat(number)));
+                top.add_json(("", 1), &Value::Object(root), (file, &words.collect()));
+            }
+            _ => {
+                let (root, _) = parse_foreign(&text)
+                    .map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message))?;
+                top.add_yaml(("", 1), &root, file);
+            }
+        }
+        let root = top.children.pop().filter(|root| root.scalar.is_none());
+        root.ok_or(format!("{file} has no keys"))
+    }
+
+    /// Lets a reader add a file to a draft, and names the keys that it has not used.
+    pub(crate) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut Draft) {
+        draft.used.insert(file.to_owned());
+        // `review` reports a broken file, once it is known which draft counts.
+        let Ok(root) = Self::open(source, file) else {
+            return;
+        };
+        read(source, &root, draft);
+        let unused = root.unused("");
+        for (place, path) in unused.iter().take(NAMED_MAX) {
+            let advice = match path.rsplit('.').next().unwrap_or_default() {
+                "scripts" => ": run them with `pm run APP -- COMMAND`",
+                "healthchecks" | "checks" => ": write `health: {path: …}` in the manifest",
+                "mounts" => ": keep a directory of the application with `pm keep APP PATH`",
+                _ => "",
+            };
+            draft.notice(format!("{place}: `{path}` is not carried over{advice}"));
+        }
+        if let more @ 1.. = unused.len().saturating_sub(NAMED_MAX) {
+            draft.notice(format!("{file}: {more} more keys are not carried over"));
+        }
+    }
+
+    fn new(key: &str, place: String, scalar: Option<&str>) -> Self {
+        Self {
+            // Each item of a list has a copy.
+            key: key.chars().take(KEY_MAX).collect(),
+            place,
+            scalar: scalar.map(str::to_owned),
+            ..Self::default()
+        }
+    }
+
+    fn add_toml(&mut self, (key, end): (&str, usize), value: &DeValue<'_>, place: Locate<'_>) {
+        let scalar = match value {
+            DeValue::Array(items) if !items.is_empty() => {
+                for item in items {
+                    self.add_toml((key, item.span().end), item.get_ref(), place);
+                }
+                return;
+            }
+            DeValue::String(text) => Some(text.to_string()),
+            DeValue::Integer(number) => Some(number.as_str().to_owned()),
+            DeValue::Float(number) => Some(number.as_str().to_owned()),
+            DeValue::Boolean(is_true) => Some(is_true.to_string()),
+            DeValue::Datetime(time) => Some(time.to_string()),
+            DeValue::Array(_) | DeValue::Table(_) => None,
+        };
+        let mut child = Self::new(key, place(end), scalar.as_deref());
+        let mut entries = Vec::from_iter(value.as_table().into_iter().flatten());
+        entries.sort_by_key(|(key, _)| key.span().start);
+        for (key, value) in entries {
+            child.add_toml((key.get_ref(), value.span().end), value.get_ref(), place);
+        }
+        self.children.push(child);
+    }
+
+    /// The parser reports no lines, so a key gets the first line that has it, from its parent's line on.
+    fn add_json(&mut self, (key, line): (&str, u32), value: &Value, (file, words): Words<'_>) {
+        let scalar = match value {
+            Value::Array(items) => {
+                for item in items {
+                    self.add_json((key, line), item, (file, words));
+                    if let Some(child) = self.children.last_mut() {
+                        child.is_item |= child.key == key;
+                    }
+                }
+                return;
+            }
+            Value::String(text) => Some(text.clone()),
+            Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+            Value::Null | Value::Object(_) => None,
+        };
+        let mut child = Self::new(key, format!("{file}:{line}"), scalar.as_deref());
+        for (key, value) in value.as_object().into_iter().flatten() {
+            let mut later = words.range((key.as_str(), line)..(key.as_str(), u32::MAX));
+            let line = later.next().map_or(line, |(_, line)| *line);
+            child.add_json((key, line), value, (file, words));
+        }
+        self.children.push(child);
+    }
+
+    /// An empty list stays as a declaration without a value, because an empty `ipAllowList` has a meaning.
+    fn add_yaml(&mut self, (key, line): (&str, u32), node: &Node, file: &str) {
+        for item in node.items() {
+            self.add_yaml((key, item.position.line), item, file);
+        }
+        if node.items().is_empty() && !node.is_null() {
+            let mut child = Self::new(key, format!("{file}:{line}"), node.text());
+            for entry in node.entries() {
+                child.add_yaml((&entry.key, entry.position.line), &entry.value, file);
+            }
+            self.children.push(child);
+        }
+    }
+
+    /// The declarations at a path, in which `*` is any key. The empty path leads to this declaration.
+    pub(crate) fn all(&self, path: &str) -> Vec<&Self> {
+        path.split_terminator('.').fold(vec![self], |found, key| {
+            let children = found.into_iter().flat_map(|parent| &parent.children);
+            Vec::from_iter(children.filter(|child| key == "*" || child.key == key))
+        })
+    }
+
+    /// The first declaration at a path.
+    pub(crate) fn get(&self, path: &str) -> Option<&Self> {
+        self.all(path).first().copied()
+    }
+
+    /// Converts the first text at a path. It counts as used if that succeeds.
+    pub(crate) fn read<'a, T>(
+        &'a self,
+        path: &str,
+        convert: impl FnOnce(&'a str) -> Option<T>,
+    ) -> Option<T> {
+        let found = self.get(path)?;
+        convert(found.scalar.as_deref()?).inspect(|_| found.is_used.set(true))
+    }
+
+    /// Uses the first text at a path.
+    pub(crate) fn text(&self, path: &str) -> Option<&str> {
+        self.read(path, Some)
+    }
+
+    /// Uses all texts at a path, and returns each with its declaration.
+    pub(crate) fn texts(&self, path: &str) -> impl Iterator<Item = (&Self, &str)> + use<'_> {
+        let all = self.all(path).into_iter();
+        all.filter_map(|found| Some((found, found.text("")?)))
+    }
+
+    /// Accepts whatever is at these paths, which have spaces between them, as needing no notice.
+    pub(crate) fn ignore(&self, paths: &str) {
+        for found in paths.split(' ').flat_map(|path| self.all(path)) {
+            found.is_used.set(true);
+        }
+    }
+
+    /// The places and paths of the unused values. A table of which nothing was used is named as a whole.
+    fn unused(&self, prefix: &str) -> Vec<(&str, String)> {
+        let mut unused = Vec::new();
+        for child in self.children.iter().filter(|child| !child.is_used.get()) {
+            let path = format!("{prefix}{:.80}", child.key);
+            if child.has(|inner| inner.is_used.get()) {
+                unused.extend(child.unused(&format!("{path}.")));
+            } else if child.has(|inner| inner.scalar.is_some()) {
+                unused.push((child.place.as_str(), path));
+            }
+        }
+        unused.dedup_by(|next, previous| next.1 == previous.1);
+        unused
+    }
+
+    fn has(&self, test: fn(&Self) -> bool) -> bool {
+        test(self) || self.children.iter().any(|child| child.has(test))
+    }
+}
