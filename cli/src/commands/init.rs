@@ -111,10 +111,7 @@ fn detect(
             .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))
     };
     let mut detected = detect(&arguments.approach)?;
-    if let Some(chosen) = arguments
-        .approach
-        .ask_for_site(&detected.settings.site_choices, action)?
-    {
+    if let Some(chosen) = arguments.approach.ask(&detected.settings, action)? {
         detected = detect(&chosen)?;
     }
     let checked = manifest::parse(&detected.manifest).map_err(|faults| {

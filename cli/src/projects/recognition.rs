@@ -10,7 +10,10 @@ use std::sync::LazyLock;
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
-use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown};
+use project::{
+    Approach, ComposeOptions, ComposeSettings, DetectedProject, Existing, Source, Toolchains,
+    Unknown,
+};
 
 use crate::error::{CommandError, CommandResult};
 
@@ -39,6 +42,8 @@ pub(crate) struct RecognitionOptions<'a> {
     pub(crate) compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
     pub(crate) member: Option<&'a str>,
+    /// The path of the Dockerfile to build; empty for the one that fits best.
+    pub(crate) dockerfile: Option<&'a str>,
 }
 
 impl RecognitionOptions<'_> {
@@ -52,6 +57,7 @@ impl RecognitionOptions<'_> {
             existing: Some(&*NOTHING),
             compose: ComposeOptions::default(),
             member: None,
+            dockerfile: None,
         }
     }
 }
@@ -60,14 +66,7 @@ impl RecognitionOptions<'_> {
 pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
-    RecognitionOptions {
-        runtimes,
-        toolchains,
-        approach,
-        existing,
-        compose,
-        member,
-    }: RecognitionOptions<'_>,
+    options: RecognitionOptions<'_>,
 ) -> Result<DetectedProject, Unknown> {
     let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let paths = list(directory);
@@ -99,18 +98,19 @@ pub(crate) fn recognise(
                 .and_then(|path| fs::read_dir(path).ok()?.next())
                 .is_some()
         },
-        runtimes,
-        toolchains,
         parse_variables,
-        approach,
-        existing,
-        compose,
-        member,
+        runtimes: options.runtimes,
+        toolchains: options.toolchains,
+        approach: options.approach,
+        existing: options.existing,
+        compose: options.compose,
+        member: options.member,
+        dockerfile: options.dockerfile,
+        stage: None,
     };
     let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
-    let default_name = member
-        .and_then(|member| member.rsplit('/').next())
-        .unwrap_or(&dir_name);
+    let member = options.member.and_then(|path| path.rsplit('/').next());
+    let default_name = member.unwrap_or(&dir_name);
     let name = name.map_or(default_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;
     detected
@@ -135,9 +135,9 @@ pub(crate) struct ApproachArguments {
     /// Run all services of the compose file, even if the project's language is known.
     #[arg(long, conflicts_with = "dockerfile")]
     compose: bool,
-    /// Build the Dockerfile, even if the project could run without an image.
-    #[arg(long)]
-    dockerfile: bool,
+    /// Build the Dockerfile, even if the project could run without an image. `=PATH` names it, relative to the project.
+    #[arg(long, value_name = "PATH", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    pub(crate) dockerfile: Option<String>,
     /// Translate the Dockerfile, or use the project's other files, instead of building an image.
     #[arg(long, conflicts_with_all = ["dockerfile", "compose", "public", "compose_profile"])]
     translate: bool,
@@ -157,7 +157,7 @@ impl ApproachArguments {
     pub(crate) fn chosen(&self) -> Option<Approach> {
         (self.compose || !self.public.is_empty() || !self.compose_profile.is_empty())
             .then_some(Approach::Compose)
-            .or_else(|| self.dockerfile.then_some(Approach::Dockerfile))
+            .or_else(|| self.dockerfile.as_ref().map(|_| Approach::Dockerfile))
             .or_else(|| {
                 (self.translate || self.member.is_some()).then_some(Approach::LanguageWithPort)
             })
@@ -165,6 +165,7 @@ impl ApproachArguments {
 
     /// The options for a new application on any cluster.
     pub(crate) fn options(&self) -> RecognitionOptions<'_> {
+        let dockerfile = self.dockerfile.as_deref();
         RecognitionOptions {
             compose: ComposeOptions {
                 public: &self.public,
@@ -172,41 +173,47 @@ impl ApproachArguments {
                 ..ComposeOptions::default()
             },
             member: self.member.as_deref(),
+            dockerfile: dockerfile.map(|path| path.trim_start_matches("./")),
             ..RecognitionOptions::new(self.chosen().unwrap_or_default())
         }
     }
 
-    /// The same flags with the public service that the user chooses on the terminal; none if there is no choice.
-    pub(crate) fn ask_for_site(
-        &self,
-        choices: &[String],
-        action: &str,
-    ) -> CommandResult<Option<Self>> {
-        let Some(first) = choices.first() else {
-            return Ok(None);
-        };
-        let names = host::printable(&choices.join(", "));
-        let mut answer = String::new();
-        if io::stdin().is_terminal() && io::stderr().is_terminal() {
-            write!(
-                io::stderr(),
-                "Which service is the site? {names}, or none: "
-            )
-            .and_then(|()| io::stdin().read_line(&mut answer))
-            .map_err(|error| CommandError::file(action, &error))?;
-        }
-        if answer.trim().is_empty() {
+    /// The same flags with the Dockerfile or the site that the user chooses on the terminal; none if there is no choice.
+    pub(crate) fn ask(&self, open: &ComposeSettings, action: &str) -> CommandResult<Option<Self>> {
+        let mut flags = self.clone();
+        if let Some(first) = open.site_choices.first() {
+            let names = host::printable(&open.site_choices.join(", "));
             let reason =
                 format!("the compose file does not say which of its services is the site: {names}");
             let next = format!(
                 "add `--public {first}`, with `:PORT` if its image names none, or `--public none`"
             );
-            return Err(CommandError::usage(action, reason).next(next));
+            let question = format!("Which service is the site? {names}, or none");
+            flags.public = vec![answer(&question, action, &reason, next)?];
+        } else if let paths @ [_, ..] = open.dockerfile_choices.as_slice() {
+            let command = |path: &String| format!("`--dockerfile={}`", common::text::typed(path));
+            let choices = Vec::from_iter(paths.iter().map(command)).join(" or ");
+            let next = format!("run `pm deploy` or `pm init` with {choices}");
+            let question = format!("Which Dockerfile is for production? {}", paths.join(", "));
+            flags.dockerfile = Some(answer(&question, action, "several Dockerfiles fit", next)?);
+        } else {
+            return Ok(None);
         }
-        Ok(Some(Self {
-            public: vec![answer.trim().to_owned()],
-            ..self.clone()
-        }))
+        Ok(Some(flags))
+    }
+}
+
+/// Asks a question on the terminal. Without an answer, fails with a reason and a next step.
+fn answer(question: &str, action: &str, reason: &str, next: String) -> CommandResult<String> {
+    let mut answer = String::new();
+    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        write!(io::stderr(), "{question}: ")
+            .and_then(|()| io::stdin().read_line(&mut answer))
+            .map_err(|error| CommandError::file(action, &error))?;
+    }
+    match answer.trim() {
+        "" => Err(CommandError::usage(action, reason).next(next)),
+        answer => Ok(answer.to_owned()),
     }
 }
 

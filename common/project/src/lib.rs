@@ -76,6 +76,10 @@ pub struct Source<'a> {
     pub compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
     pub member: Option<&'a str>,
+    /// The path of the Dockerfile to build. If it is empty, any Dockerfile will do, but the project must have one.
+    pub dockerfile: Option<&'a str>,
+    /// The stage of that file to build; none to let the project's files decide.
+    pub stage: Option<&'a str>,
 }
 
 /// The files that a project is built from. An application keeps being built as it was first.
@@ -102,8 +106,26 @@ impl fmt::Debug for Source<'_> {
 }
 
 impl Source<'_> {
+    /// The same project with a chosen Dockerfile.
+    const fn building<'a>(&'a self, file: &'a str, stage: Option<&'a str>) -> Source<'a> {
+        let mut source = Source { stage, ..*self };
+        source.dockerfile = Some(file);
+        source
+    }
+
     fn has(&self, path: &str) -> bool {
         self.paths.contains(path)
+    }
+
+    /// True if `paths` has a file in a directory, which ends with a slash.
+    fn has_below(&self, directory: &str) -> bool {
+        self.paths.iter().any(|path| path.starts_with(directory))
+    }
+
+    /// The first of these files that the project has, and its text.
+    fn first_text<'f>(&self, files: &[&'f str]) -> Option<(&'f str, String)> {
+        let with_text = |file: &&'f str| Some((*file, self.text(file)?));
+        files.iter().find_map(with_text)
     }
 
     /// True for a file, even in a hidden directory.

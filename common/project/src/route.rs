@@ -2,7 +2,7 @@
 
 use common::application::image::Capability;
 
-use crate::containers::{built_image, compose, docker};
+use crate::containers::{built_image, compose, docker, docker::choice};
 use crate::languages::static_site::{self, SITES};
 use crate::languages::{
     deno, dotnet, elixir, go, java, node, php, python, ruby, rust, uv_workspace, version, workspace,
@@ -19,15 +19,13 @@ const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj
 const NAMED_MAX: usize = 5;
 
 /// Configuration files of other programs, and what to use instead.
-const IGNORED_CONFIGS: [(&str, &str); 10] = [
+const IGNORED_CONFIGS: [(&str, &str); 8] = [
     ("nginx.conf", SITES),
     ("httpd.conf", SITES),
     ("vercel.json", SITES),
     ("static.json", SITES),
     ("project.toml", MANIFEST),
     ("heroku.yml", MANIFEST),
-    ("render.yaml", MANIFEST),
-    ("railway.json", MANIFEST),
     // For the developer's own machine. Divio uses the second name.
     (
         ".env",
@@ -63,17 +61,40 @@ const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
 /// # Errors
 /// If no file says how to run the project.
 pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unknown> {
-    let (has_compose, has_dockerfile) = (
-        compose::FILES.iter().any(|file| source.has(file)),
-        source.has(&docker::built_file(source)),
-    );
-    let from_compose = || compose::draft(name, source).map(Draft::finish);
-    let from_divio = || divio::draft(name, source);
-    let from_dockerfile = |kept: &[_]| {
-        from_divio()
-            .unwrap_or_else(|| built_image::draft(name, source, kept))
-            .finish()
+    let best = choice::best(source)?;
+    let usual = docker::built_file(source);
+    let file = best.first().copied().unwrap_or(&usual);
+    let services = built_image::own_services(name, &source.building(file, None));
+    let stage = match services.and_then(|services| services.build()) {
+        Some((_, stage, _)) => stage.map(|stage| stage.to_lowercase()),
+        None if source.follows(Rule::ContainerFiles) => choice::production_stage(source, file),
+        None => None,
     };
+    let stage = declarations::fly::stage(source).or(stage);
+    let stage = source.stage.or(stage.as_deref());
+    let planned = best_draft(name, &source.building(file, stage));
+    let mut draft = declarations::review::review(source, planned)?;
+    // A whole compose file names its own Dockerfiles, and records no plan.
+    if draft.is_image() && draft.env.contains_key(common::suggestions::PLAN) && best.len() > 1 {
+        draft.settings.dockerfile_choices = best.into_iter().map(str::to_owned).collect();
+    } else if !draft.is_image() {
+        let others = choice::all(source).into_iter();
+        for path in others.filter(|path| *path != docker::FILE).take(NAMED_MAX) {
+            let flag = format!("--dockerfile={}", common::text::typed(path));
+            draft.notice(format!("{path} is not used: `pm deploy {flag}` builds it"));
+        }
+    }
+    Ok(draft.finish())
+}
+
+/// The draft from the files that fit best, once the Dockerfile is chosen.
+fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
+    let has_compose = compose::FILES.iter().any(|file| source.has(file));
+    let has_dockerfile = source.has_anywhere(&docker::built_file(source));
+    let from_compose = || compose::draft(name, source);
+    let from_divio = || divio::draft(name, source);
+    let from_dockerfile =
+        |kept: &[_]| from_divio().unwrap_or_else(|| built_image::draft(name, source, kept));
     if source.approach == Approach::Compose && has_compose {
         return from_compose();
     }
@@ -107,21 +128,19 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         return from_compose().or_else(|error| {
             let mut draft = native.map_err(|_| error.clone())?;
             draft.warn(format!("{error}, so the project's other files are used"));
-            Ok(draft.finish())
+            Ok(draft)
         });
     }
     if !is_open || !has_dockerfile {
-        return native.map(Draft::finish);
+        return native;
     }
-    if native
-        .as_ref()
-        .map_or(true, |draft| built_image::is_preferred(source, draft))
-    {
-        return Ok(from_dockerfile(kept));
+    match native {
+        Ok(mut draft) if !built_image::is_preferred(source, &draft) => {
+            built_image::explain_translation(source, &mut draft);
+            Ok(draft)
+        }
+        Ok(_) | Err(_) => Ok(from_dockerfile(kept)),
     }
-    let mut draft = native?;
-    built_image::explain_translation(source, &mut draft);
-    Ok(draft.finish())
 }
 
 /// The manifest for an image of a registry, which listens on `port` if that is given.
@@ -186,12 +205,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     version::toolchain::add_other_languages(source, &mut draft);
     app_json::add(source, &mut draft);
     apt::add_aptfile(source, &mut draft);
-    let is_ignored = |file: &str| source.has(file) && draft.platform_file != Some(file);
-    let ignored: Vec<_> = IGNORED_CONFIGS
-        .iter()
-        .filter(|(file, _)| is_ignored(file))
-        .collect();
-    for (file, alternative) in ignored {
+    for (file, alternative) in IGNORED_CONFIGS.iter().filter(|(file, _)| source.has(file)) {
         draft.notice(format!("{file} is not read: {alternative}"));
     }
     if source.has(".htaccess") {
@@ -297,14 +311,8 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
 /// A project with the files of several platforms has probably moved from one to another.
 fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, counts: &str) {
     let all = dotcloud::FILES.iter().chain(&compose::FILES);
-    let all = all
-        .chain(&[thirty_loops::FILE, docker::FILE, declarations::fly::FILE])
-        .copied();
-    let is_read = |file: &str| file == counts || draft.platform_file == Some(file);
-    let unread: Vec<_> = all
-        .filter(|file| !is_read(file) && source.has(file))
-        .collect();
-    for other in unread {
+    let all = all.chain(&[thirty_loops::FILE, docker::FILE]).copied();
+    for other in all.filter(|file| *file != counts && source.has(file)) {
         draft.notice(format!("{other} is not read, because {counts} is used"));
     }
 }

@@ -2,7 +2,7 @@
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
 use common::api::runtimes::RuntimeView;
-use common::api::{ApplicationView, runtimes};
+use common::api::{ApplicationView, InstanceTypeView, runtimes};
 use common::application::image::Capability;
 use common::id::ApplicationName;
 use common::manifest::runtime::IMAGE;
@@ -35,10 +35,18 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
     }
     let path = arguments.manifest.as_ref().unwrap_or(directory);
     if let Some(alias) = &arguments.alias
+        && arguments.approach.dockerfile.is_none()
         && (arguments.manifest.is_some() || manifest::find(action, directory)?.is_some())
     {
         return manifest::read(action, path, None)?.renamed(alias, action);
     }
+    let name = arguments.name.as_ref();
+    // Only the newest rules refuse every broken file. `fit_runtimes` finds out which rules apply.
+    let retry_without_plan = |error: CommandError| {
+        let mut options = arguments.approach.options();
+        options.existing = None;
+        manifest::detect(action, directory, name, options).map_err(|_| error)
+    };
     match arguments.approach.chosen() {
         Some(_)
             if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>
@@ -48,12 +56,8 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
                 "--compose, --public, --dockerfile and --translate are for projects without a manifest",
             ))
         }
-        Some(_) => manifest::detect(
-            action,
-            directory,
-            arguments.name.as_ref(),
-            arguments.approach.options(),
-        ),
+        Some(_) => manifest::detect(action, directory, name, arguments.approach.options())
+            .or_else(retry_without_plan),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
             if arguments.manifest.is_some()
@@ -61,7 +65,6 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
             {
                 return Err(error);
             }
-            let name = arguments.name.as_ref();
             let detect = |existing| {
                 let options = RecognitionOptions {
                     existing,
@@ -74,9 +77,13 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
                 start_command: name.and_then(|_| recognition::list(directory).into_iter().next()),
                 ..Existing::default()
             };
+            // Or it was deployed with `--dockerfile=PATH`.
+            let mut any_dockerfile = RecognitionOptions::new(Approach::Dockerfile);
+            any_dockerfile.dockerfile = Some("");
             detect(None)
                 .or_else(|_| detect(Some(&configured)))
-                .map_err(|_| error)
+                .or_else(|_| manifest::detect(action, directory, name, any_dockerfile))
+                .or_else(|_| retry_without_plan(error))
         }),
     }
 }
@@ -101,8 +108,14 @@ pub(super) async fn fit_runtimes(
         .approach
         .chosen()
         .unwrap_or_else(|| approach_of(before.as_ref()));
+    // A release shows the path of its Dockerfile as its image.
+    let types = types_of(before.as_ref()).unwrap_or_default();
+    let mut images = types.iter().filter_map(|spec| spec.image.as_deref());
+    let is_image = approach == Approach::Dockerfile;
+    let built = images.find(|path| is_image && manifest.path.join(path).is_file());
     let toolchains = toolchains(&runtimes, before.as_ref());
     let detect = |flags: &ApproachArguments, existing: &Existing, available: &[_]| {
+        let named = flags.options().dockerfile;
         let options = RecognitionOptions {
             runtimes: &runtimes,
             toolchains: toolchains.map(|toolchains| Toolchains {
@@ -117,6 +130,7 @@ pub(super) async fn fit_runtimes(
                 ..flags.options().compose
             },
             member: flags.member.as_deref(),
+            dockerfile: named.filter(|path| !path.is_empty()).or(built).or(named),
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
     };
@@ -133,9 +147,7 @@ pub(super) async fn fit_runtimes(
     let current = toolchains.map_or(&[][..], |toolchains| toolchains.current);
     let available = versions::look_up(connection, &detected.checked.spec, current).await;
     connection.progress.clear();
-    let chosen = arguments
-        .approach
-        .ask_for_site(&detected.settings.site_choices, &action)?;
+    let chosen = arguments.approach.ask(&detected.settings, &action)?;
     if chosen.is_none() && available.is_empty() {
         return Ok(detected);
     }
@@ -175,14 +187,16 @@ async fn start_command(connection: &Connection, name: &ApplicationName) -> Optio
     overrides.remove(&"web".parse().ok()?)?.remove("command")
 }
 
+/// The types of the release that an application runs, or ran last.
+fn types_of(application: Option<&ApplicationView>) -> Option<&[InstanceTypeView]> {
+    let view = application?;
+    let (number, mut all) = (view.current.or(view.previous)?, view.versions.iter());
+    Some(&all.find(|version| version.number == number)?.instance_types)
+}
+
 /// The way in which an application has been built so far.
 fn approach_of(application: Option<&ApplicationView>) -> Approach {
-    let used = application.and_then(|view| {
-        view.versions
-            .iter()
-            .find(|version| Some(version.number) == view.current.or(view.previous))
-    });
-    let Some(types) = used.map(|version| &version.instance_types) else {
+    let Some(types) = types_of(application) else {
         return Approach::Best;
     };
     if types.iter().any(|spec| spec.interpolates) {

@@ -5,13 +5,13 @@ use std::path::Path;
 use common::application::image::{Capability, absolute_path, is_disposable};
 use common::application::keep::KeptPath;
 use common::manifest::service::{MYSQL, POSTGRES};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::containers::compose;
-use crate::containers::docker::{self, FILE};
+use crate::containers::compose::{self, own_services::OwnServices};
+use crate::containers::docker::{self, FILE, choice};
 use crate::needs::keep::is_database;
 use crate::pattern::{capture, pattern};
-use crate::plan::draft::{Draft, Keys, Program};
+use crate::plan::draft::{Draft, Keys, Program, WEB};
 use crate::plan::rules::Rule;
 use crate::platforms::{app_json, declarations};
 use crate::{Approach, Source, needs};
@@ -37,23 +37,48 @@ pub(crate) fn draft_as_declared(name: &str, source: &Source<'_>) -> Draft {
 
 fn declared(name: &str, source: &Source<'_>) -> Draft {
     let (mut draft, file) = (Draft::new(name), docker::built_file(source));
-    let build = if file == FILE {
-        json!({})
-    } else {
-        json!({ "dockerfile": file })
-    };
-    draft.serve(Program::Image(Keys::from([("build", build)])), &file);
-    compose::add_databases(source, &mut draft);
+    let services = own_services(name, source);
+    let build = build_parameter(source, &file, services.as_ref());
+    let image = Keys::from([("build", build)]);
     draft.disks = own_volumes(source);
+    if let Some(services) = &services {
+        draft.explain(&file, "it builds the image".to_owned());
+        services.add(source, &image, &mut draft);
+    } else {
+        draft.serve(Program::Image(image), &file);
+        compose::add_databases(source, &mut draft);
+    }
     if source.follows(Rule::PlatformFiles) {
         declarations::add(source, &mut draft);
         app_json::add(source, &mut draft);
-        if draft.platform_file.is_none() || draft.disks.is_empty() {
+        if services.is_none() && (draft.platform_file.is_none() || draft.disks.is_empty()) {
             compose::add_volumes(source, &mut draft);
         }
         add_database_directories(source, &file, &mut draft);
     }
     draft
+}
+
+/// The compose services that are the plan for the image. Another platform's file takes precedence.
+pub(crate) fn own_services(name: &str, source: &Source<'_>) -> Option<OwnServices> {
+    let mut probe = Draft::new(name);
+    declarations::add(source, &mut probe);
+    let is_open = source.follows(Rule::ContainerFiles) && probe.platform_file.is_none();
+    is_open.then(|| OwnServices::find(&probe.name, source))?
+}
+
+/// The parameter `build`, without its defaults.
+fn build_parameter(source: &Source<'_>, file: &str, services: Option<&OwnServices>) -> Value {
+    let (mut context, _, arguments) = services.and_then(OwnServices::build).unwrap_or_default();
+    if context.is_empty() && source.follows(Rule::ContainerFiles) {
+        choice::context(source, file).clone_into(&mut context);
+    }
+    let inside = file.strip_prefix(&format!("{context}/"));
+    let mut keys = Keys::from([("args", json!(arguments)), ("target", json!(source.stage))]);
+    keys.insert("context", json!(inside.map(|_| &context)));
+    keys.insert("dockerfile", json!(inside.unwrap_or(file)));
+    keys.retain(|_, value| ![Value::Null, json!({}), json!(FILE), json!("")].contains(value));
+    json!(keys)
 }
 
 /// Gives each image the draft's disks as volumes.
@@ -71,7 +96,11 @@ fn add_volumes(draft: &mut Draft) {
     }
     for process in &mut draft.processes {
         if let Program::Image(keys) = &mut process.program {
-            keys.insert("volumes", volumes.clone().into());
+            // The workers of a compose file share the files of `web`, whose volumes have these names.
+            let shared = |path: &String| format!("{WEB}{}:{path}", path.replace('/', "+"));
+            let is_shared = process.is_worker && draft.platform_file.is_none();
+            let name = if is_shared { shared } else { String::clone };
+            keys.insert("volumes", volumes.iter().map(name).collect());
         }
     }
 }
@@ -229,7 +258,8 @@ pub(crate) fn is_preferred(source: &Source<'_>, translation: &Draft) -> bool {
 pub(crate) fn explain_translation(source: &Source<'_>, draft: &mut Draft) {
     if is_expected(source) {
         draft.notice(format!(
-            "{FILE} is not built as an image, because that takes a node with {}",
+            "{} is not built as an image, because that takes a node with {}",
+            docker::built_file(source),
             Capability::Dockerfiles.needs()
         ));
     }

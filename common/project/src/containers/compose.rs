@@ -2,13 +2,15 @@
 //! this file does. Otherwise, the whole file is the application: read `application`.
 
 mod application;
-mod commands;
+pub(crate) mod commands;
 mod data_directories;
 mod databases;
 mod document;
 mod environment;
 mod mounts;
 mod network;
+pub(crate) mod own_services;
+mod own_variables;
 mod process;
 mod scope;
 mod secrets;
@@ -47,25 +49,8 @@ pub(crate) const FILES: [&str; 4] = [
 const DIVIO_URL: &str = "DEFAULT_DATABASE_DSN";
 
 /// Keys that have no meaning here, or whose effect is automatic.
-const IGNORED_KEYS: [&str; 17] = [
-    "build",
-    "image",
-    "command",
-    "environment",
-    "ports",
-    "expose",
-    "depends_on",
-    "links",
-    "restart",
-    "container_name",
-    "hostname",
-    "networks",
-    "tty",
-    "stdin_open",
-    "init",
-    "working_dir",
-    "platform",
-];
+const IGNORED_KEYS: &str = "build command container_name depends_on environment expose hostname image init links \
+    networks platform ports restart stdin_open tty working_dir";
 
 /// The name of the project's compose file, and its content or the place and reason why it cannot be read.
 fn load(source: &Source<'_>) -> Option<(&'static str, Result<Rc<Node>, String>)> {
@@ -118,19 +103,14 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
             continue;
         }
         for other in service.entries() {
-            if !IGNORED_KEYS.contains(&other.key.as_str()) {
+            if !IGNORED_KEYS.split(' ').any(|key| key == other.key) {
                 draft.notice(format!(
                     "{file}:{}: `{}` of `{name}` is not carried over",
                     other.position.line, other.key
                 ));
             }
         }
-        add_service(
-            NamedService { name, service },
-            image.as_ref(),
-            &reason,
-            draft,
-        );
+        add_service(entry, image.as_ref(), &reason, draft);
     }
     ensure_web(file, services, image, draft);
 }
@@ -167,14 +147,9 @@ pub(crate) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
     let [service] = services_of(&root) else {
         return false;
     };
-    let image = service
-        .value
-        .get("image")
-        .and_then(Node::text)
-        .unwrap_or_default();
     source.supports(Capability::Dockerfiles)
         && service.value.get("build").is_none()
-        && product_of(image).eq_ignore_ascii_case(name)
+        && product_of(image_of(service)).eq_ignore_ascii_case(name)
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
@@ -207,23 +182,39 @@ pub(crate) fn add_pending_workers(draft: &mut Draft) {
 
 /// Adds the databases, with the variables by which the project's own services find them, and reports other images.
 fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut Draft) {
-    let (built, others): (Vec<&Entry>, Vec<&Entry>) = services
-        .iter()
-        .partition(|entry| entry.value.get("build").is_some());
-    let own_images: Vec<&str> = built
-        .iter()
-        .filter_map(|entry| entry.value.get("image")?.text())
-        .collect();
+    let is_built = |entry: &Entry| entry.value.get("build").is_some();
+    let (mut built, mut others): (Vec<_>, Vec<_>) = services.iter().cloned().partition(is_built);
+    others.retain(|entry| !image_of(entry).is_empty());
+    built.retain(|entry| other_directory(&entry.value).is_none());
+    let read = |entry: &Entry| variables(entry.value.get("environment"));
+    let lists = Vec::from_iter(built.iter().map(read));
+    add_other_images(source, (file, &others, services), &lists, draft);
+}
+
+/// The image of a service; empty if it names none.
+fn image_of(service: &Entry) -> &str {
+    let image = service.value.get("image");
+    image.and_then(Node::text).unwrap_or_default()
+}
+
+/// Does the same for `others` among `all` services. `lists` has the variables of the project's own services.
+fn add_other_images(
+    source: &Source<'_>,
+    (file, others, all): (&str, &[Entry], &[Entry]),
+    lists: &[Vec<(String, Option<String>)>],
+    draft: &mut Draft,
+) {
     for entry in others {
-        let Some(image) = entry.value.get("image").and_then(Node::text) else {
-            continue;
-        };
+        // A service that is built, such as `postgres`, is named after its base image.
+        let built = entry.value.get("build");
+        let image = built.map_or_else(|| image_of(entry), |_| &entry.key);
         let (name, reason) = (&entry.key, format!("{file}:{}", entry.position.line));
         let product = product_of(image);
         let Some(plugin) = Database::plugin_of(product) else {
             let text = format!("{reason}: `{name}` ({image}) does not run here");
             // The image of the project itself is replaced by its source.
-            if own_images.contains(&image) || draft.name.eq_ignore_ascii_case(product) {
+            let builds = |own: &Entry| own.value.get("build").is_some() && image_of(own) == image;
+            if all.iter().any(builds) || draft.name.eq_ignore_ascii_case(product) {
                 draft.notice(text);
             } else {
                 draft.warn(text);
@@ -234,11 +225,8 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
             is_used: false,
             ..Database::new(name, plugin, &reason).with_image(image, source)
         };
-        for built_service in built
-            .iter()
-            .filter(|entry| other_directory(&entry.value).is_none())
-        {
-            database.adopt(&variables(built_service.value.get("environment")));
+        for variables in lists {
+            database.adopt(variables);
         }
         if database
             .env
@@ -278,19 +266,8 @@ fn is_public(service: &Node) -> bool {
     service.get("ports").is_some() || service.get("expose").is_some()
 }
 
-/// A service of the compose file.
-#[derive(Clone, Copy)]
-struct NamedService<'a> {
-    name: &'a str,
-    service: &'a Node,
-}
-
-fn add_service(
-    NamedService { name, service }: NamedService<'_>,
-    image: Option<&Process>,
-    reason: &str,
-    draft: &mut Draft,
-) {
+fn add_service(entry: &Entry, image: Option<&Process>, reason: &str, draft: &mut Draft) {
+    let (name, service) = (&entry.key, &*entry.value);
     let port = port(service);
     let named = service
         .get("command")
@@ -332,11 +309,8 @@ fn port(service: &Node) -> String {
 /// A command for a shell: text is one already, and the words of a list are quoted.
 fn command(node: &Node) -> String {
     let words = node.items().iter().filter_map(|word| word.text());
-    let words: Vec<String> = words.map(quoted).collect();
-    match node.text() {
-        Some(text) => text.to_owned(),
-        None => words.join(" "),
-    }
+    let joined = Vec::from_iter(words.map(quoted)).join(" ");
+    node.text().map_or(joined, str::to_owned)
 }
 
 /// A mapping, or a list of `NAME=value`. A name without a value refers to the developer's environment.

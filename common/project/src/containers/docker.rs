@@ -1,13 +1,14 @@
 //! `Dockerfile`s that begin with the official image of a language. They are translated, and run on the system of the
 //! nodes. Others are built as images (`image`).
 
+pub(crate) mod choice;
 mod command;
 mod copy;
 mod file;
 mod layout;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use common::application::image::absolute_path;
 use common::launch::quoted;
@@ -77,21 +78,15 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     for instruction in &instructions {
         translate(instruction, &mut layout, &mut known, source, draft);
     }
-    let exposed = instructions.iter().rev().find(|one| one.name == "EXPOSE");
-    let port = exposed.and_then(|one| one.rest.split('/').next());
-    let port = port.map(|port| expand(port, &known));
+    let exposed = exposed_port(&instructions);
+    let port = exposed.map(|port| expand(port, &known));
     let (text, has_port) = with_port(
         &layout.rewrite_paths(&program.rest),
         port.as_deref().unwrap_or(DEFAULT_PORT),
     );
     let reason = format!("{FILE}:{}", program.line);
-    let fixed = port
-        .as_deref()
-        .unwrap_or(DEFAULT_PORT)
-        .trim()
-        .parse::<u16>()
-        .ok()
-        .filter(|_| !has_port && exposed.is_some() && source.may_fix_port());
+    let is_fixed = !has_port && source.may_fix_port();
+    let fixed = port.and_then(|port| is_fixed.then_some(port.trim().parse::<u16>().ok()?));
     if !has_port && fixed.is_none() && !source.follows(Rule::Needs) {
         draft.notice(format!(
             "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
@@ -118,11 +113,18 @@ pub(crate) fn is_portable(source: &Source<'_>) -> bool {
         && !is_for_development(source)
 }
 
-/// The path of the file to build as an image: the one that another platform's file names, or else the usual one.
+/// The path of the file to build as an image: the chosen one, the one that another platform names, or the usual one.
 pub(crate) fn built_file(source: &Source<'_>) -> String {
+    if let Some(path) = source.dockerfile.filter(|path| !path.is_empty()) {
+        return path.to_owned();
+    }
     let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
+    let newer = source
+        .follows(Rule::WholeDeclarations)
+        .then_some("railway.toml");
     let texts = ["fly.toml", "render.yaml", "railway.json"]
         .into_iter()
+        .chain(newer)
         .filter_map(|file| source.text(file));
     // With another context, the file is that of a part of the project.
     let mut texts = texts.filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text));
@@ -132,52 +134,52 @@ pub(crate) fn built_file(source: &Source<'_>) -> String {
         .unwrap_or_else(|| FILE.to_owned())
 }
 
-/// The text of that file; empty if there is none.
+/// The text of that file up to the end of the stage to build; empty if there is none.
 pub(crate) fn built_text(source: &Source<'_>) -> String {
-    source.text(&built_file(source)).unwrap_or_default()
+    let file = built_file(source);
+    let mut stages = choice::stages(source, &file).into_iter();
+    stages.find(|(name, ..)| Some(name.as_str()) == source.stage);
+    let next = stages.next().map_or(usize::MAX, |(_, line, _)| line);
+    let text = (source.read)(&file).unwrap_or_default();
+    String::from_iter(text.split_inclusive('\n').take(next.saturating_sub(1)))
+}
+
+/// The port of the last `EXPOSE`.
+fn exposed_port(instructions: &[Instruction]) -> Option<&str> {
+    let exposed = instructions.iter().rfind(|step| step.name == "EXPOSE")?;
+    exposed.rest.split('/').next()
+}
+
+/// The instructions of a Dockerfile's last stage.
+fn last_stage(text: &str) -> Vec<Instruction> {
+    let mut all = read(text);
+    let start = all.iter().rposition(|step| step.name == "FROM");
+    all.split_off(start.unwrap_or_default())
 }
 
 /// True if the file's command is a server for development.
 pub(crate) fn is_for_development(source: &Source<'_>) -> bool {
-    let instructions = read(&built_text(source));
-    let stage = instructions.rsplit(|one| one.name == "FROM").next();
+    last(&last_stage(&built_text(source))).is_some_and(|last| is_development_server(&last.rest))
+}
+
+/// True for a command that starts such a server.
+pub(crate) fn is_development_server(command: &str) -> bool {
     let servers = pattern!(
         r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b"
     );
-    stage
-        .and_then(last)
-        .is_some_and(|command| servers.is_match(&command.rest))
+    servers.is_match(command)
 }
 
 /// The directory in which the image's command starts; none if the file does not say.
 pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
-    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, String>::new());
-    let mut stage = String::new();
-    for instruction in read(&built_text(source)) {
-        let rest = expand(&instruction.rest, &known);
-        match instruction.name.as_str() {
-            "ARG" | "ENV" => known.extend(variables(&rest)),
-            "FROM" => stage = begin_stage(&rest, &mut stages),
-            "WORKDIR" => {
-                let directory = stages.entry(stage.clone()).or_default();
-                let changed = Path::new("/")
-                    .join(&directory)
-                    .join(rest.trim().trim_matches('"'));
-                *directory = changed.display().to_string();
-            }
-            _ => {}
-        }
-    }
-    absolute_path(stages.get(&stage)?)
+    let steps = inherited(&built_text(source), None, "WORKDIR");
+    let path = PathBuf::from_iter(steps.iter().map(|step| step.trim().trim_matches('"')));
+    absolute_path(Path::new("/").join(path).to_str()?)
 }
 
 /// The values of the variables that the image's last stage sets.
 pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
-    let instructions = read(&built_text(source));
-    let stage = instructions
-        .rsplit(|instruction| instruction.name == "FROM")
-        .next()
-        .unwrap_or_default();
+    let stage = last_stage(&built_text(source));
     let settings = stage.iter().filter(|instruction| instruction.name == "ENV");
     settings
         .flat_map(|instruction| variables(&instruction.rest))
@@ -185,16 +187,27 @@ pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Gives the stage of a `FROM` the value of the stage that it starts from, and returns its name.
-fn begin_stage<T: Clone + Default>(from: &str, stages: &mut BTreeMap<String, T>) -> String {
-    let from = from.to_ascii_lowercase();
-    let mut words = from
-        .split_whitespace()
-        .filter(|word| !word.starts_with("--"));
-    let inherited = words.next().and_then(|base| stages.get(base)).cloned();
-    let stage = words.nth(1).unwrap_or_default().to_owned();
-    stages.insert(stage.clone(), inherited.unwrap_or_default());
-    stage
+/// The arguments of each instruction with a name in a stage, by default the last, and in the stages that it starts from.
+fn inherited(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
+    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, Vec<String>>::new());
+    let mut stage = String::new();
+    for instruction in read(text) {
+        let rest = expand(&instruction.rest, &known);
+        match instruction.name.as_str() {
+            "ARG" | "ENV" => known.extend(variables(&rest)),
+            "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
+            "FROM" => {
+                let words = rest.split_whitespace().map(str::to_ascii_lowercase);
+                let mut words = words.filter(|word| !word.starts_with("--"));
+                let base = words.next().and_then(|base| stages.get(&base)).cloned();
+                stage = words.nth(1).unwrap_or_default();
+                stages.insert(stage.clone(), base.unwrap_or_default());
+            }
+            other if other == name => stages.entry(stage.clone()).or_default().push(rest),
+            _ => {}
+        }
+    }
+    stages.remove(&stage).unwrap_or_default()
 }
 
 /// Adds only the command of the last stage, for a project that is built from its language's files.
@@ -213,10 +226,7 @@ pub(crate) fn add_command(source: &Source<'_>, draft: &mut Draft) {
                 command.line
             ));
         }
-        let port = instructions
-            .iter()
-            .rfind(|one| one.name == "EXPOSE")
-            .and_then(|one| one.rest.split('/').next());
+        let port = exposed_port(&instructions);
         let (text, _) = with_port(&command.rest, port.unwrap_or(DEFAULT_PORT));
         draft.serve(Program::Shell(text), &format!("{FILE}:{}", command.line));
     }
@@ -313,27 +323,10 @@ fn last(instructions: &[Instruction]) -> Option<Instruction> {
 
 /// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.
 pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
-    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, Vec<String>>::new());
-    let mut stage = String::new();
-    for instruction in read(text) {
-        let rest = expand(&instruction.rest, &known);
-        match instruction.name.as_str() {
-            "ARG" | "ENV" => known.extend(variables(&rest)),
-            "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
-            "FROM" => stage = begin_stage(&rest, &mut stages),
-            "VOLUME" => {
-                let paths = rest
-                    .split([' ', '\t', ',', '[', ']', '"', '\''])
-                    .filter_map(absolute_path);
-                stages
-                    .entry(stage.clone())
-                    .or_default()
-                    .extend(paths.filter(|path| !common::application::image::is_disposable(path)));
-            }
-            _ => {}
-        }
-    }
-    let mut paths = stages.remove(&stage).unwrap_or_default();
+    let lists = inherited(text, target, "VOLUME").join(" ");
+    let words = lists.split([' ', '\t', ',', '[', ']', '"', '\'']);
+    let mut paths = Vec::from_iter(words.filter_map(absolute_path));
+    paths.retain(|path| !common::application::image::is_disposable(path));
     paths.sort();
     paths.dedup();
     paths

@@ -78,6 +78,7 @@ pub(super) fn add(
             product,
             index == 0 && product.plugin != REDIS,
         );
+        env.retain(|name, _| !is_taken(survey, name, variables, draft));
         let addresses: Vec<(&String, &Variable)> = env
             .iter()
             .filter(|(_, template)| pattern!(r"\{(hostname|url)\}").is_match(template))
@@ -104,6 +105,8 @@ pub(super) fn add(
         let is_open = survey.source.follows(Rule::CheckedDatabases) && !has_service && !is_declared;
         let gap = if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             Some("no variable is known to lead to it".to_owned())
+        } else if is_open && is_omitted(product, &addresses, draft) {
+            Some("the compose file does not use one".to_owned())
         } else if is_open
             && !is_adapted
             && !django.is_some_and(|settings| is_sql && settings.is_adaptable)
@@ -130,6 +133,35 @@ pub(super) fn add(
         provide(survey, Database { env, ..database }, draft);
     }
     storage
+}
+
+/// True if a compose file has given a variable its value, or if its default is a constant with a web address.
+fn is_taken(survey: &Survey<'_>, name: &str, variables: &Variables, draft: &mut Draft) -> bool {
+    let fallback = variables.get(name).map_or("", |known| &known.fallback);
+    let words = Vec::from_iter(fallback.split([' ', '.', '=', ',', '\n']));
+    let lines = survey.code.0.iter().flat_map(|file| file.text.lines());
+    let mut assignments = lines.filter_map(|line| line.split_once('='));
+    let is_default = |(constant, value): (&str, &str)| {
+        let value = value.trim_start_matches([' ', '"', '\'', '`']);
+        let mut names = constant.split([' ', ':']);
+        value.starts_with("http") && names.any(|name| !name.is_empty() && words.contains(&name))
+    };
+    let is_web = name.contains("_UR") && assignments.any(is_default);
+    if is_web && !survey.source.follows(Rule::KeepWebAddresses) {
+        draft.warn(format!("{name} is for a web address, but may get the URL and the password of the database: check it with `pm env get APP {name}`"));
+        return false;
+    }
+    is_web || draft.open_variables.is_some() && draft.env.contains_key(name)
+}
+
+/// True if the project's compose service runs without a kind of database.
+fn is_omitted(product: &Product, addresses: &[(&String, &Variable)], draft: &Draft) -> bool {
+    draft.open_variables.as_ref().is_some_and(|open| {
+        let is_wanted =
+            |(name, read): &(&String, &Variable)| read.is_required || open.contains(name);
+        let is_listed = draft.databases.iter().any(|db| db.plugin == product.plugin);
+        !is_listed && !addresses.iter().any(is_wanted)
+    })
 }
 
 /// Adds a variable for the port if a project reads only the host. A managed server does not have the usual port.
@@ -320,6 +352,10 @@ fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
         .find(|other| other.plugin == database.plugin)
     {
         named.is_used = true;
+        // The declared variables win.
+        if draft.open_variables.is_some() {
+            database.env.append(&mut named.env);
+        }
         named.env.extend(database.env);
     } else {
         draft.databases.push(database);

@@ -69,10 +69,11 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     // Its tables may be those of another application, or of production while this is a preview.
     if storage == Storage::Elsewhere {
         draft.notice(format!("{}: the database is not this cluster's, so migrations run only if a Procfile has the line `release: {}`", command.reason, command.text));
-    } else if draft.is_image()
-        && tool.is_none_or(|(Used { framework, .. }, _)| {
-            !["Django", "Active Record", "Laravel"].contains(&framework.name)
-        })
+    } else if may_migrate(survey, draft)
+        || draft.is_image()
+            && tool.is_none_or(|(Used { framework, .. }, _)| {
+                !["Django", "Active Record", "Laravel"].contains(&framework.name)
+            })
     {
         draft.notice(format!(
             "{}: unless the image migrates its database itself, run `pm run APP -- {}`",
@@ -81,6 +82,12 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     } else {
         draft.release.push(command);
     }
+}
+
+/// True if a compose file says how the image starts, and its entrypoint may run the migrations.
+fn may_migrate(survey: &Survey<'_>, draft: &Draft) -> bool {
+    draft.open_variables.is_some()
+        && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
 }
 
 /// The commands of the processes, with the scripts and shell files that they call.

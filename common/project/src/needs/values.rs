@@ -15,11 +15,15 @@ const LISTED_MAX: usize = 12;
 
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let (mut copied, mut unset) = (Vec::new(), Vec::new());
+    let declared = draft.open_variables.as_ref().map(|_| draft.env.clone());
+    let declared = declared.unwrap_or_default();
     let is_open = |name: &str| {
         let of_platform = pattern!(
             r"^(PORT|NODE_ENV|HOME|PATH|PWD|USER|TZ|CI|DJANGO_SETTINGS_MODULE|FLASK_APP|PYTHON\w+|RAILS_ENV)$"
         );
-        !of_platform.is_match(name) && !survey.existing.variables.contains_key(name)
+        !declared.contains_key(name)
+            && !of_platform.is_match(name)
+            && !survey.existing.variables.contains_key(name)
     };
     let of_framework = |name: &str| {
         let mut all = survey.frameworks.iter().map(|used| used.framework);
@@ -32,11 +36,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         .iter()
         .filter(|(name, _)| is_open(name) && !of_framework(name))
     {
-        if draft
-            .databases
-            .iter()
-            .any(|database| database.env.contains_key(name))
-        {
+        if draft.databases.iter().any(|db| db.env.contains_key(name)) {
             continue;
         }
         // These replace the values of a Dockerfile or a compose file, which are for a developer's machine.

@@ -27,6 +27,8 @@ pub(super) struct Variable {
     pub(super) line: String,
     /// The value that the application falls back to; empty if that is no literal. It may be secret.
     pub(super) default: Option<String>,
+    /// The code that computes the default.
+    pub(super) fallback: String,
     /// The value in an example file.
     pub(super) example: Option<String>,
     /// True if the application cannot start without it.
@@ -151,6 +153,7 @@ fn record(
         found.line().clone_into(&mut variable.line);
         variable.place = found.place();
     }
+    variable.fallback.extend([default.unwrap_or_default(), " "]);
     variable.is_required |= is_required;
     if variable.default.as_ref().is_none_or(String::is_empty) {
         variable.default = default

@@ -5,7 +5,7 @@ mod member;
 pub(crate) mod plan;
 pub(crate) mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::keep::KeptPath;
 use common::credentials::default_variables;
@@ -17,7 +17,7 @@ use crate::{ComposeSettings, DetectedProject, Existing, Needs, Unknown};
 use database::Database;
 
 /// The draft.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Draft {
     pub(crate) name: String,
     /// The directory of the package, if programs expect a certain one.
@@ -36,7 +36,13 @@ pub(crate) struct Draft {
     pub(crate) declared_build: Vec<Command>,
     /// That file.
     pub(crate) platform_file: Option<&'static str>,
-    /// The absolute paths of the disks that it declares.
+    /// The files of other platforms that count, and the places of the restrictions of access that are carried over.
+    pub(crate) used: BTreeSet<String>,
+    /// The key that restricts access to each declared type. Types that are not declared get that of `web`.
+    pub(crate) restrictions: BTreeMap<String, Option<(&'static str, Value)>>,
+    /// The key `stop` of all types.
+    pub(crate) stop: Option<Value>,
+    /// The absolute paths of the disks that those files declare.
     pub(crate) disks: Vec<String>,
     /// The directory of a workspace's member, with a slash at its end; empty for a whole project.
     pub(crate) prefix: String,
@@ -62,6 +68,8 @@ pub(crate) struct Draft {
     conclusions: Vec<(String, String)>,
     /// True if a `Dockerfile` was carried over completely.
     pub(crate) is_translated: bool,
+    /// The variables for which the project's compose service has no usable value; none if no service declares them all.
+    pub(crate) open_variables: Option<Vec<String>>,
     /// Variables for all processes.
     pub(crate) env: BTreeMap<String, String>,
     /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
@@ -228,32 +236,8 @@ impl Draft {
     pub(crate) fn new(name: &str) -> Self {
         Self {
             name: sanitize_name(name),
-            home: None,
-            keep: Vec::new(),
-            language: None,
-            tools: BTreeMap::new(),
             package_manager: "npm",
-            prepare: Vec::new(),
-            declared_build: Vec::new(),
-            platform_file: None,
-            disks: Vec::new(),
-            prefix: String::new(),
-            has_members: false,
-            release: Vec::new(),
-            processes: Vec::new(),
-            databases: Vec::new(),
-            apt: BTreeMap::new(),
-            release_type: None,
-            settings: ComposeSettings::default(),
-            secrets: BTreeMap::new(),
-            needs: Needs::default(),
-            conclusions: Vec::new(),
-            is_translated: false,
-            env: BTreeMap::new(),
-            pending_workers: None,
-            refusal: None,
-            warnings: Vec::new(),
-            notices: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -314,7 +298,12 @@ impl Draft {
     /// Adds the build commands of another platform's file. Returns false if there are none.
     pub(crate) fn build_as_declared(&mut self) -> bool {
         let has_commands = !self.declared_build.is_empty();
-        self.prepare.append(&mut self.declared_build);
+        for mut command in std::mem::take(&mut self.declared_build) {
+            if command.reason == "package.json" {
+                command.text = self.with_package_manager(&command.text);
+            }
+            self.prepare.push(command);
+        }
         has_commands
     }
 
@@ -426,6 +415,17 @@ impl Draft {
         }
     }
 
+    /// Gives the first process a cron. Returns none if there is no process, or if the schedule is invalid.
+    pub(crate) fn add_cron(&mut self, runspec: &str, command: &str, reason: &str) -> Option<()> {
+        common::cron::Schedule::parse(runspec).ok()?;
+        self.processes.first_mut()?.crons.push(Cron {
+            runspec: runspec.to_owned(),
+            command: command.to_owned(),
+            reason: reason.to_owned(),
+        });
+        Some(())
+    }
+
     /// True if no file has named a process so far.
     pub(crate) fn has_no_processes(&self) -> bool {
         self.processes.is_empty()
@@ -449,10 +449,22 @@ impl Draft {
         });
     }
 
+    /// Adds the keys that another platform's file has declared before the processes were known.
+    fn add_declared_keys(&mut self) {
+        for process in &mut self.processes {
+            let (keys, all) = (&mut process.keys, &self.restrictions);
+            keys.extend(self.stop.clone().map(|stop| ("stop", stop)));
+            if !process.is_worker {
+                keys.extend(all.get(&process.name).or(all.get(WEB)).cloned().flatten());
+            }
+        }
+    }
+
     /// Writes the manifest.
     pub(crate) fn finish(mut self) -> DetectedProject {
         database::finalize(&mut self);
         self.remove_provided();
+        self.add_declared_keys();
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
         let mut refused = Vec::new();
         for env in processes.chain([&mut self.env]) {

@@ -52,6 +52,14 @@ pub(crate) enum Rule {
 
     /// The built Django project is asked where its static files are served.
     BuiltDjangoSettings,
+    /// The Dockerfile for production is found in any folder, and its compose services are its plan.
+    ContainerFiles,
+    /// A variable whose default is a constant with a web address does not get a database's URL.
+    KeepWebAddresses,
+    /// More files and keys of other platforms are read. A broken file or a lost restriction of access is refused.
+    WholeDeclarations,
+    /// Variables such as `NODE_VERSION`, and the tables of `mise.toml`, declare versions.
+    VersionVariables,
 }
 
 impl Rule {
@@ -78,7 +86,11 @@ impl Rule {
             | Self::ValuesFromUsage
             | Self::CheckedDatabases
             | Self::CheckedPaths => Generation::Second,
-            Self::BuiltDjangoSettings => Generation::Third,
+            Self::BuiltDjangoSettings
+            | Self::ContainerFiles
+            | Self::KeepWebAddresses
+            | Self::WholeDeclarations
+            | Self::VersionVariables => Generation::Third,
         }
     }
 }

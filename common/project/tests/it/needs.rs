@@ -1,8 +1,10 @@
 //! The plans of new applications. Each small project stands for a kind of project that has failed.
 
+mod container_files;
 mod declared;
 mod guesses;
 mod node;
+mod platforms;
 mod results;
 mod workspaces;
 

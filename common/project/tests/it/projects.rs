@@ -86,6 +86,9 @@ fn detect_for(
         existing,
         compose,
         member: None,
+        // A fixture passes the flag as a file.
+        dockerfile: texts.get("--dockerfile").copied(),
+        stage: None,
     };
     snapshots::check(&source);
     recognise(snapshots::NAME, &source)
@@ -421,7 +424,7 @@ fn name_collisions_and_invalid_schedules_are_reported() {
             .contains("both be called `mail-worker`")
     );
 
-    let app = r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {}, "cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#;
+    let app = r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {"web": [{"path": "/"}]}, "cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#;
     let text = render(&[
         (
             "Procfile",

@@ -5,6 +5,7 @@ use std::path::Path;
 use common::application::image::{absolute_path, is_disposable};
 use common::manifest::tree::{Entry, Node};
 
+use super::own_variables::beside;
 use super::{is_public, load, other_directory, product_of, services_of, variables};
 use crate::Source;
 use crate::containers::docker;
@@ -17,11 +18,7 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
         return;
     };
     let is_own = |entry: &&Entry| {
-        let image = entry
-            .value
-            .get("image")
-            .and_then(Node::text)
-            .unwrap_or_default();
+        let image = super::image_of(entry);
         let is_built =
             entry.value.get("build").is_some() && other_directory(&entry.value).is_none();
         is_built || product_of(image).eq_ignore_ascii_case(&draft.name)
@@ -31,15 +28,7 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
         return;
     };
     let reason = format!("{file}:{}", service.position.line);
-    let mounts = service
-        .value
-        .get("volumes")
-        .map(Node::items)
-        .unwrap_or_default();
-    for path in mounts
-        .iter()
-        .filter_map(|mount| data_directory(source, mount))
-    {
+    for path in add_mounts(source, &service.value, &reason, draft) {
         for (name, value) in variables(service.value.get("environment")) {
             if let Some(value) =
                 value.filter(|value| !value.contains('$') && is_below(value, &path))
@@ -47,9 +36,23 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
                 draft.env.entry(name).or_insert(value);
             }
         }
-        draft.explain(&reason, format!("the application stores data in `{path}`"));
-        draft.disks.push(path);
     }
+}
+
+/// Adds the data directories of a service, and returns them.
+pub(super) fn add_mounts(
+    source: &Source<'_>,
+    service: &Node,
+    reason: &str,
+    draft: &mut Draft,
+) -> Vec<String> {
+    let mounts = service.get("volumes").into_iter().flat_map(Node::items);
+    let paths = Vec::from_iter(mounts.filter_map(|mount| data_directory(source, reason, mount)));
+    for path in &paths {
+        draft.explain(reason, format!("the application stores data in `{path}`"));
+        draft.disks.push(path.clone());
+    }
+    paths
 }
 
 /// True for a path or the URL of a file in a directory.
@@ -58,7 +61,7 @@ pub(crate) fn is_below(value: &str, directory: &str) -> bool {
 }
 
 /// The path of a mount in the container, unless it is for code, configuration or the machine's own files.
-fn data_directory(source: &Source<'_>, mount: &Node) -> Option<String> {
+fn data_directory(source: &Source<'_>, place: &str, mount: &Node) -> Option<String> {
     let (from, to) = match mount.text() {
         // The default of a variable has a colon too.
         Some(text) => text
@@ -70,7 +73,10 @@ fn data_directory(source: &Source<'_>, mount: &Node) -> Option<String> {
         ),
     };
     let (to, options) = to.split_once(':').unwrap_or((&to, ""));
-    let prefix = format!("{}/", from.trim_start_matches("./").trim_end_matches('/'));
+    // The paths of a file in a folder are relative to that folder.
+    let local = place.contains('/').then(|| beside(place, from)).flatten();
+    let local = local.as_deref().unwrap_or(from).trim_start_matches("./");
+    let prefix = format!("{}/", local.trim_end_matches('/'));
     let has_files = |path: &String| {
         path.strip_prefix(&prefix)
             .is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name))

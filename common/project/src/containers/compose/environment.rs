@@ -26,6 +26,8 @@ pub struct ComposeSettings {
     pub missing: BTreeSet<String>,
     /// The services of which the user must choose the public one, because the file does not say.
     pub site_choices: Vec<String>,
+    /// The Dockerfiles of which the user must choose one, because they fit equally well.
+    pub dockerfile_choices: Vec<String>,
     /// True if a database runs as its image, although the cluster could manage one of its kind.
     pub has_database_image: bool,
 }

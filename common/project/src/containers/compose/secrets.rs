@@ -8,6 +8,7 @@ use common::secret::{SecretFormat, is_secret_name};
 
 use super::scope::Scope;
 use super::service::Service;
+use crate::containers::docker::choice::has_word;
 use crate::plan::draft::Draft;
 
 /// The last words of names for which any random value works …
@@ -20,13 +21,11 @@ const FOREIGN_WORDS: &str = "ACCESS ALLOW API APIKEY AWS AZURE BOT CAPTCHA CLIEN
     TUNNEL TURNSTILE TWILIO TWITTER VAPID WEBHOOK";
 
 /// The format for a secret with this name, if it can be generated.
-fn format_for(name: &str) -> Option<SecretFormat> {
+pub(super) fn format_for(name: &str) -> Option<SecretFormat> {
     let name = name.to_ascii_uppercase();
-    let words: Vec<&str> = name.split(['_', '.', '-']).collect();
-    let is_in = |list: &str, word: &&str| list.split_whitespace().any(|one| one == *word);
-    let is_random = is_secret_name(&name)
-        && words.last().is_some_and(|last| is_in(RANDOM_ENDINGS, last))
-        && !words.iter().any(|word| is_in(FOREIGN_WORDS, word));
+    let last = name.rsplit(['_', '.', '-']).next()?;
+    let is_random =
+        is_secret_name(&name) && has_word(last, RANDOM_ENDINGS) && !has_word(&name, FOREIGN_WORDS);
     // Rails and Phoenix refuse a shorter `SECRET_KEY_BASE`, and ciphers a longer key.
     let length = if name.ends_with("_BASE") { 64 } else { 32 };
     is_random.then_some(SecretFormat::Alphanumeric(length))

@@ -234,16 +234,7 @@ impl Service {
 
     /// The last part of its image's name, such as `postgres`.
     pub(super) fn product(&self, scope: &Scope) -> String {
-        let image = self.text(&["image"], scope).unwrap_or_default();
-        let name = image
-            .split('@')
-            .next()
-            .unwrap_or_default()
-            .rsplit('/')
-            .next();
-        name.and_then(|name| name.split(':').next())
-            .unwrap_or_default()
-            .to_owned()
+        super::product_of(&self.text(&["image"], scope).unwrap_or_default()).to_owned()
     }
 
     /// The templates of its commands and its health check.

@@ -20,42 +20,29 @@ pub(super) fn templates(
 ) -> BTreeMap<String, String> {
     let own = compile(product.words);
     let named = pattern!(r"(?i)redis|mongo|elastic|mysql|maria|postg|influx|vector");
-    let belongs = |(name, variable): &(&String, &Variable)| {
-        own.is_match(name)
-            || variable
-                .samples()
-                .filter_map(scheme)
-                .any(|scheme| own.is_match(scheme))
-            || (is_main && !named.is_match(name))
+    let is_own = |name: &str, variable: &Variable| {
+        let mut schemes = variable.samples().filter_map(scheme);
+        own.is_match(name) || schemes.any(|scheme| own.is_match(scheme))
     };
     // Without these, `HOST` and `PASSWORD` may be for anything.
     let has_bare_names = ["HOST", "PASSWORD", "DATABASE"]
         .iter()
         .all(|name| variables.contains_key(*name));
     // Next to the usual name, `GEO_DATABASE_URL` is for something else, unless its example says otherwise.
-    let is_second = |(name, variable): &(&String, &Variable)| {
+    let is_second = |name: &str| {
         let is_alias = pattern!(r"^(DIRECT|SQLALCHEMY|PRISMA|APP|DJANGO|PROD|PRODUCTION|A?SYNC)_")
             .is_match(name);
         survey.source.follows(Rule::CheckedDatabases)
             && variables.contains_key("DATABASE_URL")
             && name.ends_with("_DATABASE_URL")
             && !is_alias
-            && !own.is_match(name)
-            && !variable
-                .samples()
-                .filter_map(scheme)
-                .any(|scheme| own.is_match(scheme))
     };
-    let all = variables
-        .iter()
-        .filter(|entry| belongs(entry) && !is_second(entry));
-    all.filter_map(|(name, variable)| {
-        Some((
-            name.clone(),
-            template(survey, product, (name, variable), has_bare_names)?,
-        ))
-    })
-    .collect()
+    let is_general = |name: &str| is_main && !named.is_match(name) && !is_second(name);
+    let found = variables.iter().filter_map(|(name, variable)| {
+        let template = template(survey, product, (name, variable), has_bare_names)?;
+        (is_own(name, variable) || is_general(name)).then(|| (name.clone(), template))
+    });
+    found.collect()
 }
 
 /// The credentials that a variable takes, if its name or its values are those of a database.
@@ -94,6 +81,7 @@ fn template(
         }
         part => part,
     };
+    let is_mysql = product.plugin == MYSQL;
     let is_redis = product.plugin == REDIS;
     let template = match part {
         "URL" | "URI" | "DSN" | "CONNECTION_STRING" | "CONNECTION_URL" | "CONNECTION_URI" => {
@@ -110,13 +98,13 @@ fn template(
                     .samples()
                     .all(|one| one.is_empty() || one.contains('.')) =>
         {
-            if product.plugin == MYSQL {
+            if is_mysql {
                 "django.db.backends.mysql"
             } else {
                 "django.db.backends.postgresql"
             }
         }
-        "CONNECTION" if survey.language == runtime::PHP && product.plugin == MYSQL => "mysql",
+        "CONNECTION" if survey.language == runtime::PHP && is_mysql => "mysql",
         "CONNECTION" if survey.language == runtime::PHP => "pgsql",
         "DIALECT" | "TYPE"
             if variable
@@ -124,7 +112,7 @@ fn template(
                 .as_ref()
                 .is_none_or(|value| !own.is_match(value)) =>
         {
-            if product.plugin == MYSQL {
+            if is_mysql {
                 "mysql"
             } else {
                 "postgres"
@@ -148,13 +136,8 @@ pub(super) fn url_template(survey: &Survey<'_>, product: &Product, sample: Optio
         (MYSQL, _) if is_alchemy && has("aiomysql") && is_async() => "mysql+aiomysql",
         (MYSQL, _) if is_alchemy && has("pymysql") => "mysql+pymysql",
         (MYSQL, _) if is_alchemy && has("mysql-connector-python") => "mysql+mysqlconnector",
-        (MYSQL, _) if survey.language == runtime::RUBY => {
-            if has("trilogy") {
-                "trilogy"
-            } else {
-                "mysql2"
-            }
-        }
+        (MYSQL, _) if survey.language == runtime::RUBY && has("trilogy") => "trilogy",
+        (MYSQL, _) if survey.language == runtime::RUBY => "mysql2",
         _ => return "{url}".to_owned(),
     };
     format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}")

@@ -1,0 +1,154 @@
+//! The services of a compose file that run the project's own image in production. They are the plan for its Dockerfile.
+
+use common::launch::quoted;
+use common::manifest::parse_foreign;
+use common::manifest::tree::{Entry, Node};
+
+use super::own_variables::{self, UNKNOWN, Values, beside, fill, filled, is_usable};
+use super::{add_other_images, command, data_directories, is_public, port, product_of};
+use crate::containers::docker::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, has_word};
+use crate::containers::docker::{FILE, built_file, is_development_server};
+use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB};
+use crate::{MARKER_FILES, Source};
+
+/// Words in the names of services that run once.
+const ONE_OFF: &str = "init migrate migration migrations migrator setup";
+/// Words in the names of services that are not the site, even if they have a port.
+const BACKGROUND: &str = "beat celery cron flower migrate migrations scheduler sidekiq worker";
+
+/// A compose file, divided by the image of its services.
+pub(crate) struct OwnServices {
+    file: String,
+    /// The services with the project's image. The first gets the requests.
+    own: Vec<Entry>,
+    others: Vec<Entry>,
+}
+
+impl OwnServices {
+    /// Reads the compose file that fits best. Among variants, the shortest name is usually the plainest setup.
+    pub(crate) fn find(name: &str, source: &Source<'_>) -> Option<Self> {
+        let mut files = Vec::from_iter(source.paths);
+        files.retain(|path| has_word(path, "compose") && has_word(path, "yml yaml"));
+        files.retain(|path| !has_word(path, DEVELOPMENT) && !has_word(path, "local override"));
+        files.sort_by_key(|path| (!has_word(path, PRODUCTION), path.contains('/'), path.len()));
+        let (dockerfile, names) = (built_file(source), project_names(name, source));
+        files.into_iter().take(FILES_MAX).cloned().find_map(|file| {
+            let (root, _) = parse_foreign(&source.text(&file)?).ok()?;
+            let all = super::services_of(&root).iter().cloned();
+            let builds = |entry: &Entry| Some(built_paths(&file, &entry.value)?.1 == dockerfile);
+            let builder = all.clone().find(|entry| builds(entry) == Some(true));
+            let runs = |entry: &Entry| match (text(&entry.value, "image"), &builder) {
+                (None, _) => false,
+                (image, Some(builder)) => image == text(&builder.value, "image"),
+                (Some(image), None) => names.iter().any(|name| name == product_of(&image)),
+            };
+            let is_own = |entry: &Entry| builds(entry).unwrap_or_else(|| runs(entry));
+            let (mut own, others): (Vec<_>, _) = all.partition(is_own);
+            let rank = |name: &str| (name != WEB, has_word(name, BACKGROUND));
+            own.sort_by_key(|entry| (rank(&entry.key), !is_public(&entry.value)));
+            (!is_for_development(&file, &own.first()?.value)).then_some(Self { file, own, others })
+        })
+    }
+
+    /// The context, the stage and the arguments of the build, if the file has one.
+    pub(crate) fn build(&self) -> Option<(String, Option<String>, Values)> {
+        self.own.iter().find_map(|Entry { value, .. }| {
+            let ((context, _), build) = (built_paths(&self.file, value)?, value.get("build")?);
+            let mut arguments = filled(build.get("args"), &Values::new());
+            arguments.retain(|name, value| is_usable(name, value));
+            Some((context, text(build, "target"), arguments))
+        })
+    }
+
+    /// Adds the databases, volumes, variables and processes. `image` has the parameters that all processes share.
+    pub(crate) fn add(&self, source: &Source<'_>, image: &Keys, draft: &mut Draft) {
+        let Self { file, own, others } = self;
+        draft.open_variables = Some(Vec::new());
+        draft.notice(format!("only the builds, commands, variables, databases and data volumes of {file} are used, and not its mounted files or other keys"));
+        let read = |entry: &Entry| own_variables::read(source, file, &entry.value, draft);
+        let all = Vec::from_iter(own.iter().map(read));
+        let pairs = all.iter().cloned().flatten();
+        let pairs = pairs.map(|(name, value)| (name, Some(value.replace(UNKNOWN, ""))));
+        add_other_images(source, (file, others, own), &[pairs.collect()], draft);
+        let of_web = all.first().cloned().unwrap_or_default();
+        for (entry, mut values) in own.iter().zip(all) {
+            let (service, is_worker) = (&*entry.value, !draft.has_no_processes());
+            let reason = format!("{file}:{}", entry.position.line);
+            let name = if is_worker { &entry.key } else { WEB };
+            if is_worker && service.get("profiles").is_some() || has_word(name, DEVELOPMENT) {
+                draft.notice(format!("{reason}: `{name}` is optional, and is left out"));
+                continue;
+            }
+            data_directories::add_mounts(source, service, &reason, draft);
+            let port = fill(&port(service), &values);
+            values.retain(|name, value| !is_worker || of_web.get(name) != Some(value));
+            own_variables::adapt(source, (&reason, &port, others), &mut values, draft);
+            let (mut keys, mut line) = (image.clone(), Vec::new());
+            for (key, parameter) in [("entrypoint", "entrypoint"), ("command", "launch_command")] {
+                let template = service.get(key).map(command).unwrap_or_default();
+                if !template.trim().is_empty() {
+                    let mut text = fill(template.trim(), &values);
+                    // The instance's shell has the secrets and the settings.
+                    if text.contains(UNKNOWN) {
+                        text = format!("sh -c {}", quoted(&template.replace("$$", "$")));
+                    }
+                    keys.insert(parameter, text.replace('%', "%%").into());
+                    line.push(text);
+                }
+            }
+            let mut process = Process::new(name, Program::Image(keys), &reason);
+            if has_word(name, ONE_OFF) && !line.is_empty() {
+                draft.release.push(Command::new(line.join(" "), &reason));
+                continue;
+            } else if !is_worker {
+                draft.env.append(&mut values);
+                if let (Ok(port), 1) = (port.parse::<u16>(), service.one_or_more("ports").count()) {
+                    process.keys.insert("port", port.into());
+                }
+            }
+            (process.is_worker, process.env) = (is_worker, values);
+            draft.processes.push(process);
+        }
+    }
+}
+
+/// The text under a key, with the defaults of its variables.
+fn text(node: &Node, key: &str) -> Option<String> {
+    Some(fill(node.get(key)?.text()?, &Values::new()).replace(UNKNOWN, ""))
+}
+
+/// The context and the Dockerfile of a service, relative to the project.
+fn built_paths(file: &str, service: &Node) -> Option<(String, String)> {
+    let build = service.get("build")?;
+    let context = text(service, "build").or_else(|| text(build, "context"));
+    let context = beside(file, &context.unwrap_or_default())?;
+    let dockerfile = text(build, "dockerfile").unwrap_or_else(|| FILE.to_owned());
+    beside(&format!("{context}/"), &dockerfile).map(|path| (context, path))
+}
+
+/// The possible names of the published image: those of the application, its package, its repository and its `WORKDIR`.
+fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
+    let texts = MARKER_FILES.map(|file| source.text(file).unwrap_or_default());
+    let text = texts.join("\n") + &crate::containers::docker::built_text(source);
+    let mut lines = Vec::from_iter(text.lines());
+    lines.retain(|line| has_word(line, "module name opencontainers repository workdir"));
+    let ends = lines.iter().chain([&name]).flat_map(|line| {
+        let line = line.trim_end_matches(['"', ',', '/', ' ', '\\']);
+        line.rsplit(['"', '/', ' ']).take(1)
+    });
+    ends.map(str::to_lowercase).collect()
+}
+
+/// True if a service mounts the source, or has a stage, a server or an environment for development.
+fn is_for_development(file: &str, service: &Node) -> bool {
+    let mounts = service.one_or_more("volumes");
+    let mounts = mounts.filter_map(|mount| mount.get("source").unwrap_or(mount).text());
+    let mut paths = mounts.filter_map(|mount| beside(file, mount.split(':').next()?));
+    let mut modes = filled(service.get("environment"), &Values::new());
+    modes.retain(|name, value| name.ends_with("_ENV") && has_word(value, DEVELOPMENT));
+    let stage = service.get("build").and_then(|build| text(build, "target"));
+    paths.any(|path| path == "." || path == "src")
+        || !modes.is_empty()
+        || has_word(&stage.unwrap_or_default(), DEVELOPMENT)
+        || is_development_server(&service.get("command").map(command).unwrap_or_default())
+}

@@ -1,0 +1,121 @@
+//! The variables of a service with the project's own image, without sample passwords and settings for development.
+
+use common::application::image::interpolation::interpolate;
+use common::manifest::tree::{Entry, Node};
+use common::secret::{is_secret_name, texts_to_mask};
+
+use super::{is_below, secrets::format_for, service::relative, variables};
+use crate::containers::docker::choice::{DEVELOPMENT, has_word};
+use crate::{Source, plan::draft::Draft};
+
+/// The values of variables, by their names.
+pub(super) type Values = std::collections::BTreeMap<String, String>;
+
+/// Marks a text that needs a secret or an unset variable.
+pub(super) const UNKNOWN: char = '\0';
+/// Words in values that each installation must replace.
+const PLACEHOLDERS: &str = "127 change changeme example localhost replace xxx your yourdomain";
+/// Words in the names of secrets that no other server must know.
+const OWN_SECRETS: &str = "admin encryption jwt salt secret session superuser";
+/// The endings of an env file and of its samples.
+const ENDINGS: [&str; 5] = ["", ".example", ".sample", ".template", ".dist"];
+
+/// A path that a file names, relative to the project.
+pub(super) fn beside(file: &str, path: &str) -> Option<String> {
+    let (directory, _) = file.rsplit_once('/').unwrap_or_default();
+    relative(&format!("./{directory}/{path}"))
+}
+
+/// Replaces the references in a template, and appends [`UNKNOWN`] if the result must not be used.
+pub(super) fn fill(template: &str, known: &Values) -> String {
+    let mut filled = interpolate(template, &|name| known.get(name).cloned());
+    if !filled.missing.is_empty() || filled.used.iter().any(|name| is_secret_name(name)) {
+        filled.text.push(UNKNOWN);
+    }
+    filled.text
+}
+
+/// The values under `environment` or `args`.
+pub(super) fn filled(node: Option<&Node>, known: &Values) -> Values {
+    Values::from_iter(variables(node).into_iter().map(|(name, template)| {
+        let template = template.unwrap_or_else(|| format!("${name}"));
+        (name, fill(&template, known))
+    }))
+}
+
+/// The variables of a service, including those of its env files.
+pub(super) fn read(source: &Source<'_>, file: &str, service: &Node, draft: &mut Draft) -> Values {
+    let mut values = Values::new();
+    for node in service.one_or_more("env_file") {
+        let path = node.get("path").unwrap_or(node).text().unwrap_or_default();
+        values.extend(env_file(source, file, path).unwrap_or_else(|| {
+            draft.notice(format!("{file}: {path} is private or missing, and has no sample: `pm env import APP FILE` sets its variables"));
+            draft.open_variables = None;
+            Values::new()
+        }));
+    }
+    let known = env_file(source, file, ".env").unwrap_or_default();
+    values.extend(filled(service.get("environment"), &known));
+    values
+}
+
+/// The values of an env file, or of its sample next to it or at the top. Private files are not read: a push lacks them,
+/// and a manifest is not secret.
+fn env_file(source: &Source<'_>, file: &str, written: &str) -> Option<Values> {
+    let paths = [beside(file, written), relative(written)];
+    let ignored = source.text(".gitignore").unwrap_or_default();
+    let text = paths.iter().flatten().find_map(|path| {
+        let covers = |part: &str| part.contains("env") && path.contains(part.trim_matches('/'));
+        let is_main = path.rsplit('/').next() == Some(".env");
+        let is_private = is_main || ignored.split(['*', '\r', '\n']).any(covers);
+        let mut endings = ENDINGS.iter().skip(is_private.into());
+        endings.find_map(|ending| (source.read)(&format!("{path}{ending}")))
+    })?;
+    // Samples have lines that are not valid.
+    let lines = text.lines().flat_map(source.parse_variables);
+    Some(lines.flatten().collect())
+}
+
+/// True for a value that is not a secret, a placeholder or a setting for development.
+pub(super) fn is_usable(name: &str, value: &str) -> bool {
+    let is_off = ["0", "false", "no", "off"].contains(&&*value.to_lowercase());
+    let is_secret = is_secret_name(name) || !texts_to_mask(name, value).is_empty();
+    let is_sample = has_word(value, PLACEHOLDERS) || value.contains([UNKNOWN, '$', '<', '@']);
+    let skips_login = has_word(name, "auth login") && has_word(name, "disable disabled no skip");
+    let is_unsafe = skips_login || has_word(name, DEVELOPMENT) || has_word(value, DEVELOPMENT);
+    is_off || !(value.is_empty() || is_secret || is_sample || is_unsafe)
+}
+
+/// Keeps the values that suit production, generates the application's own secrets, and names the remaining variables.
+pub(super) fn adapt(
+    source: &Source<'_>,
+    (reason, port, others): (&str, &str, &[Entry]),
+    values: &mut Values,
+    draft: &mut Draft,
+) {
+    let (mut left_out, local) = (Vec::new(), format!("http://localhost:{port}"));
+    values.retain(|name, _| draft.databases.iter().all(|db| !db.env.contains_key(name)));
+    for (name, value) in std::mem::take(values) {
+        let is_address = value.contains(':') || name.ends_with("HOST");
+        let is_peer = |host| is_address && others.iter().any(|other| other.key == host);
+        let is_fit = is_usable(&name, &value) && !value.split([':', '/']).any(is_peer);
+        let is_stored = draft.disks.iter().any(|disk| is_below(&value, disk));
+        // An empty password usually turns a feature off.
+        let is_own = has_word(&name, "secret") || !value.is_empty() && has_word(&name, OWN_SECRETS);
+        if !value.contains(UNKNOWN) && (is_fit || is_stored || is_below(&value, &local)) {
+            values.insert(name, value.replace(&local, "${{app.url}}"));
+        } else if let (true, Some(_), Some(app)) = (is_own, format_for(&name), source.existing) {
+            // Ciphers refuse a longer key, and frameworks a shorter secret.
+            let length = if name.contains("ENCRYPTION") { 32 } else { 64 };
+            crate::needs::generate(app, (&name, length), reason, draft);
+        } else if !value.is_empty() {
+            left_out.push(name);
+        }
+    }
+    if !left_out.is_empty() {
+        draft.warn(format!("{reason}: the values of {} are unset, samples or for development, and are left out: `pm env set APP NAME` sets your own", left_out.join(", ")));
+    }
+    if let Some(open) = &mut draft.open_variables {
+        open.append(&mut left_out);
+    }
+}
