@@ -9,14 +9,21 @@ use crate::plan::draft::{Draft, Language, Program};
 const FILES: [&str; 2] = ["deno.json", "deno.jsonc"];
 const PROGRAMS: [&str; 4] = ["main.ts", "server.ts", "main.js", "src/main.ts"];
 
+/// The project's program, and the verb of `deno` that runs it.
+fn detect_program(source: &Source<'_>) -> Option<(&'static str, &'static str)> {
+    let path = PROGRAMS.into_iter().find(|path| source.has(path))?;
+    match source.text(path) {
+        Some(text) if !text.contains("export default") => Some((path, "run")),
+        Some(_) | None => Some((path, "serve --port $PORT")),
+    }
+}
+
 /// Adds a Deno project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let Some((file, text)) = FILES
-        .iter()
-        .find_map(|file| Some((*file, source.text(file)?)))
-    else {
+    let Some((file, text)) = source.first_text(&FILES) else {
         return false;
     };
+    let program = detect_program(source);
     let declared = declared::first(source, "deno", &[".deno-version", ".dvmrc"]);
     if !toolchain::add(source, draft, "deno", (declared, file)) {
         draft.language = Some(Language::latest(runtime::NODE, file));
@@ -24,10 +31,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     // Its packages must be part of the version.
     draft.set("DENO_DIR", "/app/.deno");
-    let program = PROGRAMS.iter().find(|program| source.has(program));
-    let entry = program
-        .map(|program| format!(" --entrypoint {program}"))
-        .unwrap_or_default();
+    let entry = program.map_or_else(String::new, |(path, _)| format!(" --entrypoint {path}"));
     draft.prepare(format!("deno install{entry}"), file);
     // The file may have comments, so it is not parsed.
     let has_task = |name: &str| text.contains(&format!("\"{name}\":"));
@@ -36,19 +40,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     if has_task("start") {
         draft.serve(Program::Shell("deno task start".to_owned()), file);
-    } else if let Some(program) = program {
-        let has_own_server = source
-            .text(program)
-            .is_some_and(|text| !text.contains("export default"));
-        let verb = if has_own_server {
-            "run"
-        } else {
-            "serve --port $PORT"
-        };
-        draft.serve(
-            Program::Shell(format!("deno {verb} --allow-all {program}")),
-            program,
-        );
+    } else if let Some((path, verb)) = program {
+        let command = format!("deno {verb} --allow-all {path}");
+        draft.serve(Program::Shell(command), path);
     }
     true
 }

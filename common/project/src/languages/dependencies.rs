@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::Source;
 use crate::pattern::{capture, pattern};
-use crate::plan::rules::Rule;
+use crate::{Rule, Source};
 
 /// Files with Python's requirements, in the order in which they are preferred.
 const REQUIREMENTS: [&str; 5] = [
@@ -117,7 +116,7 @@ impl Dependencies {
             file: file.to_owned(),
             version: version
                 .split('.')
-                .map_while(|one| one.parse().ok())
+                .map_while(|number| number.parse().ok())
                 .collect(),
         });
     }
@@ -172,4 +171,10 @@ pub(crate) fn included(source: &Source<'_>, top: &str) -> Vec<String> {
         }
     }
     files
+}
+
+/// The keys of a section of `package.json` or `composer.json`.
+pub(crate) fn keys<'a>(file: &'a Value, section: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let entries = file.get(section).and_then(Value::as_object);
+    entries.into_iter().flatten().map(|(key, _)| key.as_str())
 }

@@ -10,9 +10,9 @@ use crate::plan::draft::{Draft, Program};
 /// The file with the version of the SDK.
 const GLOBAL: &str = "global.json";
 
-/// Adds a web project of .NET; returns false for other projects.
-pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let found = source.paths.iter().find_map(|path| {
+/// The file of the first web project, and the name of its assembly.
+fn detect<'a>(source: &Source<'a>) -> Option<(&'a str, String)> {
+    source.paths.iter().find_map(|path| {
         let name = [".csproj", ".fsproj"]
             .iter()
             .find_map(|ending| path.rsplit('/').next()?.strip_suffix(ending))?;
@@ -22,21 +22,21 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let assembly = text
             .split_once("<AssemblyName>")
             .and_then(|(_, rest)| rest.split('<').next());
-        Some((path, assembly.unwrap_or(name).to_owned()))
-    });
-    let Some((file, assembly)) = found else {
+        Some((path.as_str(), assembly.unwrap_or(name).to_owned()))
+    })
+}
+
+/// Adds a web project of .NET; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let Some((file, assembly)) = detect(source) else {
         return false;
     };
     add_sdk(source, draft, file);
     draft.set("DOTNET_CLI_TELEMETRY_OPTOUT", "1");
     let options = "--configuration Release --output published --disable-build-servers";
-    draft.prepare(
-        format!(
-            "NUGET_PACKAGES=$XDG_CACHE_HOME/nuget dotnet publish {} {options}",
-            quoted(file)
-        ),
-        file,
-    );
+    let publish = format!("dotnet publish {} {options}", quoted(file));
+    let cache = "NUGET_PACKAGES=$XDG_CACHE_HOME/nuget";
+    draft.prepare(format!("{cache} {publish}"), file);
     // It looks for its settings and static files in the working directory.
     let run = format!(
         "cd published && exec dotnet {} --urls http://0.0.0.0:$PORT",
@@ -52,12 +52,8 @@ fn add_sdk(source: &Source<'_>, draft: &mut Draft, project: &str) {
     let pinned = find(GLOBAL, pattern!(r#"(?s)"sdk".*?"version" *: *"([\d.]+)"#));
     let has_pin = pinned.is_some();
     let declared = pinned.or_else(|| declared::first(source, "dotnet", &[]));
-    let declared = declared.or_else(|| {
-        find(
-            project,
-            pattern!(r"<TargetFrameworks?>\s*net(?:coreapp)?(\d+)\."),
-        )
-    });
+    let framework = pattern!(r"<TargetFrameworks?>\s*net(?:coreapp)?(\d+)\.");
+    let declared = declared.or_else(|| find(project, framework));
     if !toolchain::add(source, draft, "dotnet", (declared, project)) {
         draft.require("dotnet", "the .NET SDK", project);
     } else if has_pin {

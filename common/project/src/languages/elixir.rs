@@ -4,8 +4,7 @@ use crate::languages::frameworks::SECRET_LENGTH;
 use crate::languages::version::{declared, toolchain};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
-use crate::plan::rules::Rule;
-use crate::{Source, needs};
+use crate::{Rule, Source, needs};
 
 const FILE: &str = "mix.exs";
 
@@ -16,12 +15,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     };
     let range = capture(pattern!(r#"\belixir: *"([^"]+)""#), &text)
         .map(|range| (range.replace(" or ", " || ").replace(" and ", " "), FILE));
-    if !toolchain::add(
-        source,
-        draft,
-        "elixir",
-        (declared::first(source, "elixir", &[]).or(range), FILE),
-    ) {
+    let declared = declared::first(source, "elixir", &[]).or(range);
+    if !toolchain::add(source, draft, "elixir", (declared, FILE)) {
         draft.require("mix", "apt install elixir erlang-dev", FILE);
     }
     draft.set("MIX_ENV", "prod");
@@ -48,9 +43,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     } else {
         "run --no-halt"
     };
-    draft.serve(
-        Program::Shell(format!("mix {task} --no-compile --no-deps-check")),
-        FILE,
-    );
+    let command = format!("mix {task} --no-compile --no-deps-check");
+    draft.serve(Program::Shell(command), FILE);
     true
 }

@@ -6,10 +6,9 @@ mod table;
 
 use common::manifest::runtime;
 
-use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::pattern::compile;
-use crate::plan::rules::Rule;
+use crate::{Rule, Source};
 
 pub(crate) use table::{ASGI, WSGI};
 
@@ -145,9 +144,9 @@ pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
                 && used.framework.replaces.is_some()
         })
     };
-    used.iter().find_map(|one| match one.framework.output? {
-        Output::Server(_) if has_site(one.framework.name) => None,
-        Output::Server(command) => Some((one.command(command), one.file.as_str())),
+    used.iter().find_map(|used| match used.framework.output? {
+        Output::Server(_) if has_site(used.framework.name) => None,
+        Output::Server(command) => Some((used.command(command), used.file.as_str())),
         Output::SinglePage(..) | Output::Pages(..) => None,
     })
 }
@@ -155,7 +154,7 @@ pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
 /// True for a command that is only for development.
 pub(crate) fn is_for_development(command: &str) -> bool {
     let command = command.trim_start().trim_start_matches("npx ");
-    let all = table::NODE.iter().flat_map(|one| one.development);
+    let all = table::NODE.iter().flat_map(|entry| entry.development);
     // `vite-node` is not `vite`.
     all.chain(&["hugo"])
         .filter_map(|tool| command.strip_prefix(tool))

@@ -2,10 +2,10 @@
 
 use common::manifest::runtime;
 
-use crate::Source;
+use crate::languages::node;
 use crate::languages::version::VersionSource;
 use crate::plan::draft::{Draft, Program};
-use crate::plan::rules::Rule;
+use crate::{Rule, Source};
 
 const FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest one is used.
@@ -19,66 +19,69 @@ const AUTO_TOOLCHAIN_SINCE: &str = "1.21";
 /// The usual names of the server in a project with several programs.
 const SERVERS: [&str; 4] = ["web", "server", "api", "app"];
 
+/// The facts about a Go project.
+struct Facts {
+    /// `go.mod`, or the program of a project without a module.
+    file: &'static str,
+    min_version: Option<String>,
+    /// The name of the program that serves requests.
+    server: Option<String>,
+}
+
+fn detect(source: &Source<'_>) -> Option<Facts> {
+    let Some(module) = source.text(FILE) else {
+        return source.has("main.go").then(|| Facts {
+            file: "main.go",
+            min_version: None,
+            server: Some("main".to_owned()),
+        });
+    };
+    let min_version = module.lines().find_map(|line| line.strip_prefix("go "));
+    Some(Facts {
+        file: FILE,
+        min_version: min_version.map(|version| version.trim().to_owned()),
+        server: server(source, &module).map(str::to_owned),
+    })
+}
+
 /// Adds a Go project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let module = source.text(FILE);
-    let reason = if module.is_some() { FILE } else { "main.go" };
-    if !source.has(reason) {
+    let Some(facts) = detect(source) else {
         return false;
-    }
-    let min_version = module
-        .iter()
-        .flat_map(|text| text.lines())
-        .find_map(|line| line.strip_prefix("go "));
-    let range = min_version.map(|min_version| {
-        (
-            format!(">={} || >={AUTO_TOOLCHAIN_SINCE}", min_version.trim()),
-            FILE,
-        )
-    });
-    draft.language = Some(VERSION.language(source, draft, range, reason));
+    };
+    let range = |oldest| (format!(">={oldest} || >={AUTO_TOOLCHAIN_SINCE}"), FILE);
+    let range = facts.min_version.map(range);
+    draft.language = Some(VERSION.language(source, draft, range, facts.file));
     if source.follows(Rule::Assets) {
-        crate::languages::node::add_assets(source, draft);
+        node::add_assets(source, draft);
     }
-    let Some(module) = module else {
-        draft.prepare("mkdir -p bin && go build -o bin/main *.go", reason);
-        draft.serve(Program::Shell("bin/main".to_owned()), reason);
-        return true;
+    let build = match facts.file {
+        FILE => "GOBIN=\"$PWD/bin\" go install ./...",
+        _ => "mkdir -p bin && go build -o bin/main *.go",
     };
-    // The same as `go install`, but into the application's own directory.
-    draft.prepare("GOBIN=\"$PWD/bin\" go install ./...", reason);
-    let programs = source.paths.iter().filter(|path| {
-        path.ends_with(".go") && (source.read)(path).is_some_and(|text| is_program(&text))
-    });
-    let directories: Vec<&str> = programs.map(|path| directory(path)).collect();
-    let name = if directories.contains(&"") {
-        module_name(&module)
-    } else {
-        let mut names: Vec<&str> = directories.iter().map(|path| last(path)).collect();
-        names.dedup();
-        let server = SERVERS.iter().find(|name| names.contains(name));
-        match (server, names.as_slice()) {
-            (Some(server), _) => Some(*server),
-            (None, [only]) => Some(*only),
-            (None, _) => None,
-        }
-    };
-    if let Some(name) = name {
-        draft.serve(Program::Shell(format!("bin/{name}")), reason);
+    draft.prepare(build, facts.file);
+    if let Some(name) = facts.server {
+        draft.serve(Program::Shell(format!("bin/{name}")), facts.file);
     }
     true
 }
 
+/// The program at the top of a module, or else its only program, or else the program with a server's name.
+fn server<'a>(source: &Source<'a>, module: &'a str) -> Option<&'a str> {
+    let programs = source.paths.iter().filter(|path| {
+        path.ends_with(".go") && (source.read)(path).is_some_and(|text| is_program(&text))
+    });
+    let mut directories = Vec::from_iter(programs.map(|path| path.rsplit('/').nth(1)));
+    directories.dedup();
+    match directories.as_slice() {
+        all if all.contains(&None) => module_name(module),
+        [only] => *only,
+        all => SERVERS.into_iter().find(|name| all.contains(&Some(name))),
+    }
+}
+
 fn is_program(text: &str) -> bool {
     text.lines().any(|line| line.trim() == "package main")
-}
-
-fn directory(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(directory, _)| directory)
-}
-
-fn last(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
 }
 
 /// The name that `go install` gives to the program of a module: the last part of its path that is not a version.

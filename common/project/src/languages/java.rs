@@ -3,12 +3,11 @@
 use common::manifest::runtime;
 use common::toolchain::{Tool, range};
 
-use crate::Source;
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::{VersionSource, toolchain};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
-use crate::plan::rules::Rule;
+use crate::{Rule, Source};
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::JAVA,
@@ -19,52 +18,61 @@ const GRADLE: [&str; 2] = ["build.gradle", "build.gradle.kts"];
 /// Heroku's file for the version of Java.
 const PROPERTIES: &str = "system.properties";
 
-/// Adds a Java project; returns false for other projects.
-pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let gradle = gradle_file(source);
-    // Mobile applications have such files next to those of another language.
-    let is_alone = !source.has("package.json");
-    let main = source.paths.iter().filter(|_| is_alone).find(|path| {
+/// The way in which a project is built.
+#[derive(Clone, Copy)]
+enum Build {
+    Maven,
+    Gradle,
+    Javac,
+}
+
+/// The build of a Java project, and its build file or its main class.
+fn detect<'a>(source: &Source<'a>) -> Option<(Build, &'a str)> {
+    let is_main = |path: &&String| {
         path.ends_with(".java")
             && (source.read)(path).is_some_and(|text| text.contains("void main("))
-    });
-    let (reason, build, run) = if source.has("pom.xml") {
-        let maven = if source.has("mvnw") { "sh mvnw" } else { "mvn" };
-        let build = format!("{maven} --batch-mode --no-transfer-progress -DskipTests package");
-        (
-            "pom.xml",
-            build,
-            "java $JAVA_OPTS -Dserver.port=$PORT -jar target/*.jar".to_owned(),
-        )
-    } else if let Some(file) = gradle {
-        let (build, run) = gradle_commands(source, file);
-        (file, build, run)
-    } else if let Some(file) = main {
-        let build = "find . -name '*.java' -print0 | xargs -0 javac -d classes".to_owned();
-        let text = (source.read)(file).unwrap_or_default();
-        (
-            file.as_str(),
-            build,
-            format!("java $JAVA_OPTS -cp classes {}", class(file, &text)),
-        )
+    };
+    if source.has("pom.xml") {
+        Some((Build::Maven, "pom.xml"))
+    } else if let Some(file) = gradle_file(source) {
+        Some((Build::Gradle, file))
+    } else if source.has("package.json") {
+        // Mobile applications have Java's files next to those of another language.
+        None
     } else {
+        Some((Build::Javac, source.paths.iter().find(is_main)?))
+    }
+}
+
+/// The version of Java that Heroku's file or the build asks for.
+fn requested_version<'a>(source: &Source<'_>, build_file: &'a str) -> Option<Declared<'a>> {
+    let properties = source.text(PROPERTIES).unwrap_or_default();
+    let mut lines = properties.lines().map(str::trim);
+    if let Some(value) = lines.find_map(|line| line.strip_prefix("java.runtime.version")) {
+        return Some((value.trim_start_matches(['=', ' ']).to_owned(), PROPERTIES));
+    }
+    source.toolchains?;
+    version_of_build(source, build_file).or_else(|| version_of_wrapper(source))
+}
+
+/// Adds a Java project; returns false for other projects.
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
+    let Some((kind, reason)) = detect(source) else {
         return false;
     };
-    let requested = source.text(PROPERTIES).and_then(|text| {
-        let mut lines = text.lines();
-        let version = lines.find_map(|line| line.trim().strip_prefix("java.runtime.version"))?;
-        Some((
-            version.trim_start_matches(['=', ' ']).to_owned(),
-            PROPERTIES,
-        ))
-    });
-    let requested = requested.or_else(|| {
-        source
-            .toolchains
-            .and_then(|_| version_of_build(source, reason))
-    });
-    let requested =
-        requested.or_else(|| source.toolchains.and_then(|_| version_of_wrapper(source)));
+    let maven = if source.has("mvnw") { "sh mvnw" } else { "mvn" };
+    let (build, run) = match kind {
+        Build::Maven => (
+            format!("{maven} --batch-mode --no-transfer-progress -DskipTests package"),
+            "java $JAVA_OPTS -Dserver.port=$PORT -jar target/*.jar".to_owned(),
+        ),
+        Build::Gradle => gradle_commands(source, reason),
+        Build::Javac => (
+            "find . -name '*.java' -print0 | xargs -0 javac -d classes".to_owned(),
+            format!("java $JAVA_OPTS -cp classes {}", class(source, reason)),
+        ),
+    };
+    let requested = requested_version(source, reason);
     // Gradle 9 needs Java 17.
     let is_old = requested
         .as_ref()
@@ -73,12 +81,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     for (program, tool) in [("mvn ", "maven"), ("gradle ", "gradle")] {
         if build.starts_with(program) {
             let implied = (is_old && tool == "gradle").then(|| ("8".to_owned(), reason));
-            toolchain::add(
-                source,
-                draft,
-                tool,
-                (declared::first(source, tool, &[]).or(implied), reason),
-            );
+            let declared = declared::first(source, tool, &[]).or(implied);
+            toolchain::add(source, draft, tool, (declared, reason));
         }
     }
     draft.prepare(build, reason);
@@ -90,6 +94,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
     let top = GRADLE.into_iter().find(|file| source.has(file));
     let has_settings = source.has("settings.gradle") || source.has("settings.gradle.kts");
+    if !has_settings || !source.follows(Rule::Workspaces) || source.has("package.json") {
+        return top;
+    }
     let has_program = |path: &&String| {
         pattern!(r"^([\w-]+/)?build\.gradle(\.kts)?$").is_match(path)
             && source.text(path).is_some_and(|text| {
@@ -97,19 +104,8 @@ fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
                     .is_match(&text)
             })
     };
-    let inner = source
-        .paths
-        .iter()
-        .filter(has_program)
-        .min_by_key(|path| path.contains('/'));
-    match inner {
-        Some(file)
-            if has_settings && source.follows(Rule::Workspaces) && !source.has("package.json") =>
-        {
-            Some(file)
-        }
-        Some(_) | None => top,
-    }
+    let programs = source.paths.iter().filter(has_program).map(String::as_str);
+    programs.min_by_key(|path| path.contains('/')).or(top)
 }
 
 /// The commands that build and run a Gradle project.
@@ -120,11 +116,7 @@ fn gradle_commands(source: &Source<'_>, file: &str) -> (String, String) {
         "gradle"
     };
     let text = source.text(file).unwrap_or_default();
-    let directory = file
-        .split_inclusive('/')
-        .next()
-        .filter(|first| first.ends_with('/'))
-        .unwrap_or_default();
+    let directory = file.trim_end_matches(|character| character != '/');
     let archive = format!("java $JAVA_OPTS -Dserver.port=$PORT -jar {directory}build/libs/*.jar");
     let (task, run) = if text.contains("springframework.boot") {
         // Spring's build creates a second archive that cannot be run.
@@ -133,20 +125,14 @@ fn gradle_commands(source: &Source<'_>, file: &str) -> (String, String) {
         && pattern!(r"(?m)^\s*application *\{").is_match(&text)
     {
         // Its archive has neither a main class nor the libraries.
-        (
-            "installDist",
-            format!("sh $(ls -d {directory}build/install/*/bin/* | head -n 1)"),
-        )
+        let script = format!("sh $(ls -d {directory}build/install/*/bin/* | head -n 1)");
+        ("installDist", script)
     } else {
         ("assemble", archive)
     };
-    (
-        format!(
-            "{gradle} --no-daemon --console=plain {}{task}",
-            directory.replace('/', ":")
-        ),
-        run,
-    )
+    let project = directory.replace('/', ":");
+    let build = format!("{gradle} --no-daemon --console=plain {project}{task}");
+    (build, run)
 }
 
 /// The version that Maven or Gradle compiles for. A later Java runs that too, if it has no long support.
@@ -178,7 +164,8 @@ fn version_of_wrapper(source: &Source<'_>) -> Option<Declared<'static>> {
 }
 
 /// The fully qualified name of the class in a file.
-fn class(path: &str, text: &str) -> String {
+fn class(source: &Source<'_>, path: &str) -> String {
+    let text = source.text(path).unwrap_or_default();
     let file = path.rsplit('/').next().unwrap_or(path);
     let name = file.strip_suffix(".java").unwrap_or(file);
     let mut lines = text.lines();

@@ -12,14 +12,13 @@ use serde_json::Value;
 
 pub(crate) use self::packages::PackageManager;
 use self::version::VERSION;
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
+use crate::languages::dependencies::{Dependencies, keys};
 use crate::languages::frameworks::{self, Output, Used};
 use crate::languages::members;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
-use crate::plan::rules::Rule;
 use crate::platforms::netlify;
+use crate::{Rule, Source};
 
 pub(crate) const FILE: &str = "package.json";
 /// The scripts that start the application if there is no `start`.
@@ -84,19 +83,43 @@ pub(crate) fn add_runtime(
 pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<Used> {
     let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
     // An application from before plans keeps its command, and its packages.
-    used.retain(|one| {
+    used.retain(|used| {
         source.follows(Rule::Frameworks)
-            || ["Next.js", "Nuxt", "SvelteKit"].contains(&one.framework.name)
+            || ["Next.js", "Nuxt", "SvelteKit"].contains(&used.framework.name)
             || matches!(
-                one.framework.output,
+                used.framework.output,
                 Some(Output::SinglePage(..) | Output::Pages(..))
             )
     });
     used
 }
 
+/// The way in which a project serves requests.
+enum Start<'a> {
+    /// A command of npm, which other package managers have too.
+    Script(String),
+    /// A command, and the file that shows it.
+    Command(String, &'a str),
+    /// The files that the build creates.
+    Site(Site),
+    /// A server or a site: only the result of the build shows which.
+    BuildResult,
+}
+
 /// Adds the type that gets the requests, if a file shows its program.
 pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Used]) {
+    match detect_start(source, package, used) {
+        Some(Start::Script(command)) => {
+            draft.serve(Program::Shell(draft.with_package_manager(&command)), FILE);
+        }
+        Some(Start::Command(command, file)) => draft.serve(Program::Shell(command), file),
+        Some(Start::Site(site)) => add_site(source, draft, &site),
+        Some(Start::BuildResult) => result::serve(draft),
+        None => {}
+    }
+}
+
+fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[Used]) -> Option<Start<'a>> {
     let is_for_production = |name: &&str| {
         script(package, name).is_some_and(|command| !frameworks::is_for_development(command))
     };
@@ -114,40 +137,39 @@ pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value,
     let start = script(package, "start").unwrap_or_default().trim();
     // `nest start` compiles the project again at each start.
     let compiles = start.starts_with("nest start") && script(package, "build").is_some();
-    let server = frameworks::server(used).map(|(command, _)| command);
     let is_replaced = source.follows(Rule::Frameworks)
         && used
             .iter()
-            .filter_map(|one| one.framework.replaces)
+            .filter_map(|used| used.framework.replaces)
             .any(|own| start.starts_with(own));
     // After a crash, nodemon waits for a file to change.
-    let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start)
-        .filter(|_| source.follows(Rule::Frameworks) && !is_replaced);
+    let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start);
+    let is_published = netlify::publish_dir(source).is_some();
+    let build_may_decide =
+        source.follows(Rule::BuildResults) && script(package, "build").is_some() && !is_published;
     if compiles && is_for_production(&"start:prod") {
-        serve(draft, "npm run start:prod");
-    } else if let Some(path) = watched {
-        draft.serve(Program::Shell(format!("node {path}")), FILE);
+        Some(Start::Script("npm run start:prod".to_owned()))
+    } else if let Some(path) = watched
+        && source.follows(Rule::Frameworks)
+        && !is_replaced
+    {
+        Some(Start::Command(format!("node {path}"), FILE))
     } else if !is_replaced && is_for_production(&"start") {
-        serve(draft, "npm start");
-    } else if let Some(command) = server {
-        draft.serve(Program::Shell(command), FILE);
-    } else if is_result_unknown(source, package, used) {
-        result::serve(draft);
+        Some(Start::Script("npm start".to_owned()))
+    } else if let Some((command, _)) = frameworks::server(used) {
+        Some(Start::Command(command, FILE))
+    } else if build_may_decide && is_result_unknown(source, package, used) {
+        Some(Start::BuildResult)
     } else if let Some(site) = built_site(source, package, used) {
-        add_site(source, draft, &site);
+        Some(Start::Site(site))
     } else if let Some(path) = entry {
-        draft.serve(Program::Shell(format!("node {}", quoted(path))), path);
-    } else if let Some(name) = STARTS.into_iter().find(is_for_production)
-        && netlify::publish_dir(source).is_none()
-    {
-        serve(draft, &format!("npm run {name}"));
-    } else if source.follows(Rule::BuildResults)
-        && script(package, "build").is_some()
-        && netlify::publish_dir(source).is_none()
-        && crate::application_directories(source).is_empty()
-        && !source.has(crate::containers::docker::FILE)
-    {
-        result::serve(draft);
+        Some(Start::Command(format!("node {}", quoted(path)), path))
+    } else if !is_published && let Some(name) = STARTS.into_iter().find(is_for_production) {
+        Some(Start::Script(format!("npm run {name}")))
+    } else {
+        let is_alone = crate::application_directories(source).is_empty()
+            && !source.has(crate::containers::docker::FILE);
+        (build_may_decide && is_alone).then_some(Start::BuildResult)
     }
 }
 
@@ -158,20 +180,11 @@ fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[Used]) -> boo
         .iter()
         .any(|path| path.ends_with(".html") && !path.starts_with("public/"));
     let first = used.iter().find(|used| used.framework.output.is_some());
-    let is_unknown = first.is_some_and(|used| {
+    first.is_some_and(|used| {
         used.framework.name == "Vite" && !has_page
             || used.framework.name == "Angular"
                 && package.pointer("/dependencies/@angular~1ssr").is_some()
-    });
-    is_unknown
-        && source.follows(Rule::BuildResults)
-        && script(package, "build").is_some()
-        && netlify::publish_dir(source).is_none()
-}
-
-/// Serves requests with a script.
-fn serve(draft: &mut Draft, command: &str) {
-    draft.serve(Program::Shell(draft.with_package_manager(command)), FILE);
+    })
 }
 
 /// Removes the packages that only the build needs, and adds the package manager if the application calls it.
@@ -198,29 +211,21 @@ fn add_cleanup(
         return;
     }
     // `pm run` needs the tools of these scripts too.
-    let scripts = package
-        .get("scripts")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flat_map(|all| all.keys());
-    let for_database = scripts
-        .map(String::as_str)
-        .filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
+    let for_database =
+        keys(package, "scripts").filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
     let called = script_words(package, commands.into_iter().chain(for_database).collect());
-    let dev_dependencies = package.get("devDependencies").and_then(Value::as_object);
-    let names: Vec<&String> = dev_dependencies
-        .into_iter()
-        .flat_map(|all| all.keys())
-        .collect();
+    let names = Vec::from_iter(keys(package, "devDependencies"));
     // Next.js compiles this file at each start.
     let are_needed = names
         .iter()
-        .map(|name| name.as_str())
-        .chain(NEED_DEV_PACKAGES)
-        .any(|name| called.contains(name))
+        .chain(&NEED_DEV_PACKAGES)
+        .any(|name| called.contains(*name))
         || source.has("next.config.ts")
-        || used.iter().any(|one| one.framework.migration.is_some());
-    if let Some(prune) = manager.prune().filter(|_| !names.is_empty() && !are_needed) {
+        || used.iter().any(|used| used.framework.migration.is_some());
+    if let Some(prune) = manager.prune()
+        && !names.is_empty()
+        && !are_needed
+    {
         draft.script(prune, FILE, "the packages for development are removed");
     }
     if called.contains(manager.name) {
@@ -244,9 +249,10 @@ pub(crate) fn add_manager(draft: &mut Draft, manager: &PackageManager) {
 
 /// The words of these commands, and of the scripts that they may run.
 pub(crate) fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -> BTreeSet<String> {
+    let is_separator = |sign: char| sign.is_whitespace() || "&;|='\"/".contains(sign);
     let mut words = BTreeSet::new();
     while let Some(command) = commands.pop() {
-        for word in command.split(|one: char| one.is_whitespace() || "&;|='\"/".contains(one)) {
+        for word in command.split(is_separator) {
             if words.insert(word.to_owned()) {
                 commands.extend(
                     ["", "pre", "post"]
@@ -435,7 +441,7 @@ pub(crate) fn add_own_build(
 /// The site that the build creates, if it creates one.
 fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Site> {
     let published = netlify::publish_dir(source);
-    let outputs = || used.iter().filter_map(|one| one.framework.output);
+    let outputs = || used.iter().filter_map(|used| used.framework.output);
     let spa_tool = outputs().find_map(|output| match output {
         Output::SinglePage(root, assets) => Some((root, assets)),
         Output::Server(_) | Output::Pages(..) => None,

@@ -2,17 +2,17 @@
 
 mod wordpress;
 
+use common::launch::quoted;
 use common::manifest::runtime;
 use common::toolchain::Tool;
 use serde_json::Value;
 
-use crate::Source;
-use crate::languages::dependencies::Dependencies;
+use crate::languages::dependencies::{Dependencies, keys};
 use crate::languages::version::declared::Declared;
 use crate::languages::version::{VersionSource, significant_part};
 use crate::languages::{frameworks, node};
 use crate::plan::draft::{Draft, Language, Program};
-use crate::plan::rules::Rule;
+use crate::{Rule, Source};
 
 const FILE: &str = "composer.json";
 const VERSION: VersionSource = VersionSource {
@@ -51,15 +51,30 @@ const BUILT_IN: &str = "calendar ctype date exif ffi fileinfo filter ftp gettext
 /// The newest possible releases of the series that toolchains have: those of Debian 12 and 13.
 const FETCHED_SERIES: [[u32; 3]; 2] = [[8, 2, u32::MAX], [8, 4, u32::MAX]];
 
+/// The facts about a PHP project.
+struct Facts {
+    /// The first page, and the public directory.
+    root: Option<(&'static str, &'static str)>,
+    composer: Option<serde_json::Result<Value>>,
+    has_packages: bool,
+}
+
+fn detect(source: &Source<'_>) -> Option<Facts> {
+    let root = root(source);
+    (source.has(FILE) || root.is_some()).then(|| Facts {
+        root,
+        composer: source.text(FILE).map(|text| serde_json::from_str(&text)),
+        has_packages: has_committed_packages(source),
+    })
+}
+
 /// Adds a PHP project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let root = root(source);
-    if !source.has(FILE) && root.is_none() {
+    let Some(facts) = detect(source) else {
         return false;
-    }
-    let reason = root.map_or(FILE, |(file, _)| file);
-    let composer = source.text(FILE).map(|text| serde_json::from_str(&text));
-    let composer: Value = match composer {
+    };
+    let reason = facts.root.map_or(FILE, |(file, _)| file);
+    let composer = match facts.composer {
         Some(Ok(composer)) => composer,
         Some(Err(error)) => {
             draft.notice(format!("{FILE} is not valid JSON, and is ignored: {error}"));
@@ -72,47 +87,46 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         check_extensions(source, draft, &composer);
     }
     for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
-        if let Some(setup) = used
-            .framework
-            .setup
-            .filter(|_| source.follows(Rule::Frameworks))
+        if source.follows(Rule::Frameworks)
+            && let Some(setup) = used.framework.setup
         {
             draft.prepare(setup, &used.file);
         }
     }
     // With committed packages, nodes need no Composer.
-    let is_ignored = source.text(".gitignore").is_some_and(|text| {
-        text.lines()
-            .any(|line| line.trim().trim_matches(['/', '*']) == "vendor")
-    });
-    let has_packages =
-        !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore");
-    if composer.get("require").is_some() && has_packages {
+    if composer.get("require").is_some() && facts.has_packages {
         // Without these lists, Composer would replace all packages.
         draft.script("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php", "`composer install` updates the packages, if the node has Composer");
     } else if composer.get("require").is_some() {
         draft.require("composer", "pm runtime add php", FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
-        let install = match source.has("composer.lock") {
-            true => format!("cached vendor composer.lock {FILE} -- {install}"),
-            false => install.to_owned(),
+        let install = if source.has("composer.lock") {
+            format!("cached vendor composer.lock {FILE} -- {install}")
+        } else {
+            install.to_owned()
         };
         draft.prepare(install, FILE);
         // The project's own classes can change without the lock file.
         draft.prepare("composer dump-autoload --no-dev --optimize", FILE);
-        if composer
-            .get("scripts")
-            .is_some_and(|all| all.get("post-install-cmd").is_some())
-        {
+        if composer.pointer("/scripts/post-install-cmd").is_some() {
             draft.prepare("composer run-script --no-dev post-install-cmd", FILE);
         }
     }
     node::add_assets(source, draft);
-    if let Some((file, root)) = root {
+    if let Some((file, root)) = facts.root {
         draft.serve(Program::Pages(root.to_owned()), file);
     }
     wordpress::add(source, draft);
     true
+}
+
+/// True if Composer's packages are deployed with the project.
+fn has_committed_packages(source: &Source<'_>) -> bool {
+    let is_ignored = source.text(".gitignore").is_some_and(|text| {
+        text.lines()
+            .any(|line| line.trim().trim_matches(['/', '*']) == "vendor")
+    });
+    !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore")
 }
 
 /// Adds a project that consists of one page, such as Adminer.
@@ -121,42 +135,28 @@ pub(crate) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
         path.rsplit_once('.')
             .is_some_and(|(_, ending)| ending == "php")
     });
-    let is_all = |page: &String| source.paths.len() <= SINGLE_PAGE_FILES_MAX && !page.contains('/');
-    let (Some(page), None) = (
-        pages
-            .next()
-            .filter(|page| is_all(page) && draft.has_no_processes()),
-        pages.next(),
-    ) else {
-        return;
-    };
-    draft.language = Some(VERSION.language(source, draft, None, page));
-    draft.prepare(
-        format!("cp -- {} index.php", common::launch::quoted(page)),
-        page,
-    );
-    draft.serve(Program::Pages(".".to_owned()), page);
+    if let (Some(page), None) = (pages.next(), pages.next())
+        && source.paths.len() <= SINGLE_PAGE_FILES_MAX
+        && !page.contains('/')
+        && draft.has_no_processes()
+    {
+        draft.language = Some(VERSION.language(source, draft, None, page));
+        draft.prepare(format!("cp -- {} index.php", quoted(page)), page);
+        draft.serve(Program::Pages(".".to_owned()), page);
+    }
 }
 
 /// The versions of PHP that the project declares, the most specific first.
 fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'static>> {
-    let range = |keys: [&str; 3]| {
-        let parent = composer.get(keys[0])?;
-        let parent = if keys[1].is_empty() {
-            parent
-        } else {
-            parent.get(keys[1])?
-        };
-        parent.get(keys[2])?.as_str().map(str::to_owned)
-    };
+    let range = |pointer| composer.pointer(pointer)?.as_str().map(str::to_owned);
     // The packages were chosen for this version. Without it, any that the project allows will do.
     let platform = if source.runtimes.is_empty() {
         None
     } else {
-        range(["config", "platform", "php"])
+        range("/config/platform/php")
     };
-    let allowed = range(["require", "", "php"])
-        .or_else(|| Some(format!("^{}", range(["config", "platform", "php"])?)));
+    let allowed =
+        range("/require/php").or_else(|| Some(format!("^{}", range("/config/platform/php")?)));
     let range = platform
         .into_iter()
         .chain(allowed)
@@ -204,12 +204,7 @@ fn package_of(extension: &str) -> &str {
 /// The extensions that a project needs.
 fn extensions(source: &Source<'_>, composer: &Value) -> Vec<String> {
     let lock = source.text("composer.lock").unwrap_or_default();
-    let required = composer
-        .get("require")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flat_map(|all| all.keys());
-    let names = required
+    let names = keys(composer, "require")
         .filter_map(|name| name.strip_prefix("ext-"))
         .chain(wordpress::extension(source))
         .filter(|name| {
@@ -220,7 +215,7 @@ fn extensions(source: &Source<'_>, composer: &Value) -> Vec<String> {
             !is_replaced
                 && name
                     .chars()
-                    .all(|one| one.is_ascii_alphanumeric() || one == '_')
+                    .all(|character| character.is_ascii_alphanumeric() || character == '_')
         });
     names.map(str::to_ascii_lowercase).collect()
 }

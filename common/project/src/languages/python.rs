@@ -10,8 +10,7 @@ use crate::languages::dependencies::{Dependencies, Dependency, included, require
 use crate::languages::node;
 use crate::languages::version::VersionSource;
 use crate::plan::draft::{Command, Draft, Program};
-use crate::plan::rules::Rule;
-use crate::{Source, toml_text};
+use crate::{Rule, Source, toml_text};
 
 pub(crate) use server::flask_application;
 
@@ -47,12 +46,26 @@ const PDM: (&str, &str) = (
     "python -m venv /tmp/pdm && /tmp/pdm/bin/pip install pdm && VIRTUAL_ENV=$PWD/.venv /tmp/pdm/bin/pdm sync --prod --no-self",
 );
 
+/// The facts about a Python project. `server` finds its program.
+struct Facts {
+    /// The file with its packages, and the command that installs them.
+    packages: Option<(&'static str, String)>,
+    is_django: bool,
+}
+
+fn detect(source: &Source<'_>) -> Option<Facts> {
+    (is_project(source) && source.member.is_none()).then(|| Facts {
+        packages: packages(source),
+        is_django: source.has("manage.py")
+            && (!source.follows(Rule::Frameworks) || server::django(source).is_some()),
+    })
+}
+
 /// Adds a Python project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    if !is_project(source) || source.member.is_some() {
+    let Some(facts) = detect(source) else {
         return false;
-    }
-    let packages = packages(source);
+    };
     add_language(source, draft);
     let server = draft
         .has_no_processes()
@@ -61,15 +74,14 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
-    if let Some((file, install)) = &packages {
+    if let Some((file, install)) = &facts.packages {
         let missing = server.as_ref().map_or("", |server| server.package);
         let mut commands = format!("python -m venv .venv && {install}");
         if !missing.is_empty() && !names_package(source, missing) {
             commands = format!("{commands} && .venv/bin/pip install {missing}");
         }
         draft.prepare(cached_install(source, file, &commands), file);
-    }
-    if packages.is_some() {
+
         // Some server configurations contain it.
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
@@ -78,9 +90,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         node::add_nested_assets(source, draft);
     }
     draft.build_as_declared();
-    let is_django = source.has("manage.py")
-        && (!source.follows(Rule::Frameworks) || server::django(source).is_some());
-    if is_django && draft.has_no_processes() && draft.release.is_empty() {
+    if facts.is_django && draft.has_no_processes() && draft.release.is_empty() {
         let migrate = "python manage.py migrate --noinput";
         draft.release.push(Command::new(migrate, "manage.py"));
     }
@@ -127,7 +137,8 @@ fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
         draft.prepare("python manage.py collectstatic --noinput", "manage.py");
     }
     if let Some(path) = settings_with(source, "COMPRESS_OFFLINE = True")
-        .filter(|_| source.has("manage.py") && !source.has("bin/post_compile"))
+        && source.has("manage.py")
+        && !source.has("bin/post_compile")
     {
         // These may be settings that production does not use.
         draft.script("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path, "`python manage.py compress`");
@@ -159,13 +170,10 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
         _ if is_locked || !source.follows(Rule::TolerantInstall) => {
             usual.map(|(file, install)| (file, install.to_owned()))
         }
-        Some(file) => Some((
-            file,
-            format!(
-                ".venv/bin/pip install -r {file}{}",
-                wheels::constraints(source, file)
-            ),
-        )),
+        Some(file) => {
+            let limits = wheels::constraints(source, file);
+            Some((file, format!(".venv/bin/pip install -r {file}{limits}")))
+        }
         // pip would try to build a package from it.
         None if is_application() => Some((
             "pyproject.toml",
@@ -214,14 +222,8 @@ fn required_version(project: &str) -> Option<String> {
             .contains(&name.trim())
             .then_some(value)
     })?;
-    Some(
-        range
-            .split('#')
-            .next()?
-            .trim()
-            .trim_matches(['"', '\''])
-            .to_owned(),
-    )
+    let without_comment = range.split('#').next()?.trim();
+    Some(without_comment.trim_matches(['"', '\'']).to_owned())
 }
 
 /// The Django settings file that contains this text outside comments.

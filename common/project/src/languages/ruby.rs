@@ -11,6 +11,8 @@ use crate::plan::draft::{Draft, Program};
 
 const FILE: &str = "Gemfile";
 const LOCK: &str = "Gemfile.lock";
+/// The prefix that skips an installation while the gems stay the same.
+const CACHE: &str = "cached vendor/bundle Gemfile.lock Gemfile -- ";
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::RUBY,
     files: &[".ruby-version"],
@@ -31,8 +33,45 @@ const ENV: [(&str, &str); 6] = [
 /// Removes the version from the build's copy of the Gemfile and its lock. Bundler would refuse the nearest release.
 const ACCEPT_ANY_PATCH: &str = r"sed -i -E '/^\s*ruby(\(| +[^ =])/d; /^RUBY VERSION/,+2d' $(ls Gemfile Gemfile.lock 2> /dev/null || true)";
 
-/// The version that wrote the lock file.
-fn locked_version(source: &Source<'_>) -> Option<(String, &'static str)> {
+/// The facts about a Ruby project.
+struct Facts {
+    /// The Gemfile, or the program of a project without gems.
+    file: &'static str,
+    is_locked: bool,
+    has_rails_assets: bool,
+    /// The command of its server, and the file that shows it.
+    server: Option<(String, String)>,
+}
+
+fn detect(source: &Source<'_>) -> Option<Facts> {
+    let program = PROGRAMS.into_iter().find(|file| {
+        let text = source.text(file).unwrap_or_default();
+        let mut lines = text.lines().map(str::trim);
+        lines.any(|line| line.replace('"', "'").starts_with("require 'sinatra"))
+    });
+    let file = source.text(FILE).map(|_| FILE).or(program)?;
+    let used = frameworks::find(source, runtime::RUBY, &Dependencies::default());
+    let sinatra = program.map(|file| (format!("ruby {file} -o 0.0.0.0 -p $PORT"), file));
+    let server = frameworks::server(&used).or(sinatra);
+    Some(Facts {
+        file,
+        is_locked: source.has(LOCK),
+        has_rails_assets: source.has("bin/rails") && source.has_below("app/assets/"),
+        server: server.map(|(command, file)| (command, file.to_owned())),
+    })
+}
+
+/// The version in the Gemfile, or else the version that wrote the lock file.
+fn requested_version(source: &Source<'_>) -> Option<(String, &'static str)> {
+    for line in source.text(FILE).unwrap_or_default().lines() {
+        // `ruby file: ".ruby-version"` refers to that file.
+        if let Some(version) = line.trim().strip_prefix("ruby ")
+            && version.bytes().any(|byte| byte.is_ascii_digit())
+        {
+            return Some((version.trim().trim_matches(['"', '\'']).to_owned(), FILE));
+        }
+    }
+    source.toolchains?;
     let text = source.text(LOCK)?;
     let series = capture(pattern!(r"RUBY VERSION\s+ruby (\d+\.\d+)"), &text)?;
     Some((series.to_owned(), LOCK))
@@ -40,63 +79,31 @@ fn locked_version(source: &Source<'_>) -> Option<(String, &'static str)> {
 
 /// Adds a Ruby project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let gems = source.text(FILE);
-    let program = PROGRAMS.iter().find(|file| {
-        let text = source.text(file).unwrap_or_default();
-        text.lines().any(|line| {
-            line.trim().starts_with("require 'sinatra")
-                || line.trim().starts_with("require \"sinatra")
-        })
-    });
-    let Some(reason) = gems.as_ref().map(|_| FILE).or_else(|| program.copied()) else {
+    let Some(facts) = detect(source) else {
         return false;
     };
-    let requested = gems.as_ref().and_then(|gems| {
-        let mut lines = gems.lines();
-        lines.find_map(|line| {
-            let version = line.trim().strip_prefix("ruby ")?.trim();
-            // `ruby file: ".ruby-version"` refers to that file.
-            let is_version = version.contains(|one: char| one.is_ascii_digit());
-            is_version.then(|| (version.trim_matches(['"', '\'']).to_owned(), FILE))
-        })
-    });
-    let requested = requested.or_else(|| source.toolchains.and_then(|_| locked_version(source)));
-    draft.language = Some(VERSION.language(source, draft, requested, reason));
-    if gems.is_some() && draft.tools.contains_key("ruby") {
-        draft.arrange(ACCEPT_ANY_PATCH, FILE);
-    }
+    draft.language = Some(VERSION.language(source, draft, requested_version(source), facts.file));
     for (name, value) in ENV {
         draft.set(name, value);
     }
-    let is_rails = source.has("bin/rails");
-    let bundle = if gems.is_some() { "bundle exec " } else { "" };
-    if gems.is_some() {
-        let install = match source.has(LOCK) {
-            true => "cached vendor/bundle Gemfile.lock Gemfile -- bundle install",
-            false => "bundle install",
-        };
-        draft.prepare(install, FILE);
+    let has_gems = facts.file == FILE;
+    if has_gems {
+        if draft.tools.contains_key("ruby") {
+            draft.arrange(ACCEPT_ANY_PATCH, FILE);
+        }
+        let cache = if facts.is_locked { CACHE } else { "" };
+        draft.prepare(format!("{cache}bundle install"), FILE);
         node::add_assets(source, draft);
     }
-    if is_rails
-        && source
-            .paths
-            .iter()
-            .any(|path| path.starts_with("app/assets/"))
-    {
+    if facts.has_rails_assets {
         let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
         draft.prepare(command, "app/assets");
     }
-    if draft.has_no_processes() {
-        let used = frameworks::find(source, runtime::RUBY, &Dependencies::default());
-        let (command, reason) = if let Some(server) = frameworks::server(&used) {
-            server
-        } else if let Some(program) = program {
-            (format!("ruby {program} -o 0.0.0.0 -p $PORT"), *program)
-        } else {
-            return true;
-        };
-        draft.serve(Program::Shell(format!("{bundle}{command}")), reason);
+    if draft.has_no_processes()
+        && let Some((command, reason)) = facts.server
+    {
+        let bundle = if has_gems { "bundle exec " } else { "" };
+        draft.serve(Program::Shell(format!("{bundle}{command}")), &reason);
     }
     true
 }

@@ -9,20 +9,26 @@ use crate::{Source, toml_text};
 const FILE: &str = "Cargo.toml";
 const TOOLCHAIN_FILES: [&str; 2] = ["rust-toolchain.toml", "rust-toolchain"];
 
+/// The program that a `Cargo.toml` runs by default; none if it has no package.
+fn detect_program(text: &str) -> Option<String> {
+    let package = toml_text(text, &["package", "name"])?;
+    toml_text(text, &["package", "default-run"])
+        .or_else(|| toml_text(text, &["bin", "name"]))
+        .or(Some(package))
+}
+
 /// Adds a Rust project; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(text) = source.text(FILE) else {
         return false;
     };
-    let Some(package) = toml_text(&text, &["package", "name"]) else {
+    let Some(program) = detect_program(&text) else {
         draft.refuse(format!("{FILE} has no `[package]`: for a workspace, write a manifest that runs `cargo build --release`"));
         return true;
     };
     let channel = TOOLCHAIN_FILES.into_iter().find_map(|file| {
-        Some((
-            toml_text(&source.text(file)?, &["toolchain", "channel"])?,
-            file,
-        ))
+        let channel = toml_text(&source.text(file)?, &["toolchain", "channel"])?;
+        Some((channel, file))
     });
     let declared = channel.or_else(|| declared::first(source, "rust", &["rust-toolchain"]));
     if !toolchain::add(source, draft, "rust", (declared, FILE)) {
@@ -38,13 +44,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     );
     draft.prepare(build, FILE);
     if draft.has_no_processes() {
-        let named = [&["package", "default-run"], &["bin", "name"]]
-            .into_iter()
-            .find_map(|keys| toml_text(&text, keys));
-        draft.serve(
-            Program::Shell(quoted(&format!("bin/{}", named.unwrap_or(package)))),
-            FILE,
-        );
+        draft.serve(Program::Shell(quoted(&format!("bin/{program}"))), FILE);
     } else {
         // A Procfile names them there.
         draft.arrange("mkdir -p target && ln -sfn ../bin target/release", FILE);

@@ -8,8 +8,7 @@ use crate::languages::members::{self, Patterns, within};
 use crate::languages::python::{self, UV_SYNC, server};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft, Process, Program, label};
-use crate::plan::rules::Rule;
-use crate::{Source, needs};
+use crate::{Rule, Source, needs};
 
 const FILE: &str = "pyproject.toml";
 

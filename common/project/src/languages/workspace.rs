@@ -14,8 +14,7 @@ use crate::languages::node::{
 use crate::languages::uv_workspace;
 use crate::pattern::pattern;
 use crate::plan::draft::{Draft, Process, Program, label};
-use crate::plan::rules::Rule;
-use crate::{Source, needs};
+use crate::{Rule, Source, needs};
 
 const PNPM: &str = "pnpm-workspace.yaml";
 
@@ -76,7 +75,7 @@ fn is_application_itself(source: &Source<'_>, package: &Value) -> bool {
         .any(|used| used.framework.output.is_some());
     script(package, "start")
         .is_some_and(|start| !starts_all.is_match(start) || start.contains("--filter"))
-        || has_output && !source.paths.iter().any(|path| path.starts_with("apps/"))
+        || has_output && !source.has_below("apps/")
 }
 
 /// True for a script that runs those of members.

@@ -3,11 +3,10 @@
 use common::launch::quoted;
 use common::manifest::runtime;
 
-use crate::Source;
 use crate::languages::dependencies::Dependencies;
 use crate::languages::frameworks::{self, ASGI, WSGI};
 use crate::pattern::pattern;
-use crate::plan::rules::Rule;
+use crate::{Rule, Source};
 
 /// Modules that usually contain the application, the most likely first.
 const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.py"];
@@ -33,6 +32,17 @@ enum Application {
     AsgiFactory,
 }
 
+impl WebServer {
+    /// A server that the project has itself, so that it needs no further package.
+    fn own(command: String, file: &str) -> Self {
+        Self {
+            command,
+            package: "",
+            reason: file.to_owned(),
+        }
+    }
+}
+
 pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     if let Some(server) = django(source) {
         return Some(server);
@@ -41,23 +51,17 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     }
     let packages = Dependencies::python(source);
     let used = frameworks::find(source, runtime::PYTHON, &packages);
-    let own_server = frameworks::server(&used)
-        .filter(|_| source.follows(Rule::Frameworks))
-        .map(|(command, file)| WebServer {
-            command,
-            package: "",
-            reason: file.to_owned(),
-        });
     let application = find_application(source).map(|(file, application)| {
         launcher(source, file).unwrap_or_else(|| serve(source, file, &application))
     });
-    application.or(own_server).or_else(|| {
+    application.or_else(|| {
+        if source.follows(Rule::Frameworks)
+            && let Some((command, file)) = frameworks::server(&used)
+        {
+            return Some(WebServer::own(command, file));
+        }
         let file = MODULES.iter().find(|file| source.has(file))?;
-        Some(WebServer {
-            command: format!("python {file}"),
-            package: "",
-            reason: (*file).to_owned(),
-        })
+        Some(WebServer::own(format!("python {file}"), file))
     })
 }
 
@@ -65,11 +69,7 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
 fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
     let script = format!("{}.py", module.strip_suffix("/__init__.py")?);
     let is_launcher = source.follows(Rule::Launchers) && source.text(&script)?.contains("__main__");
-    is_launcher.then(|| WebServer {
-        command: format!("python {}", quoted(&script)),
-        package: "",
-        reason: script,
-    })
+    is_launcher.then(|| WebServer::own(format!("python {}", quoted(&script)), &script))
 }
 
 /// The server of a Django project, which may be in a directory such as `src`.
@@ -131,26 +131,27 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
                 .is_some_and(|(package, file)| file == *module && !NOT_SERVED.contains(&package))
         })
     });
-    let nested = nested.map(String::as_str).filter(|_| !has_own_server);
-    let packages = source
-        .follows(Rule::Frameworks)
-        .then(|| Dependencies::python(source));
-    let scripts = SCRIPTS
-        .into_iter()
-        .filter(|_| source.follows(Rule::Frameworks));
-    let mut files = MODULES.into_iter().chain(scripts).chain(nested);
-    files.find_map(|file| {
-        Some((
-            file,
-            application(file, &source.text(file)?, packages.as_ref())?,
-        ))
+    let mut files = MODULES.to_vec();
+    let mut packages = None;
+    if source.follows(Rule::Frameworks) {
+        files.extend(SCRIPTS);
+        packages = Some(Dependencies::python(source));
+    }
+    if !has_own_server {
+        files.extend(nested.map(String::as_str));
+    }
+    files.into_iter().find_map(|file| {
+        let found = application(file, &source.text(file)?, packages.as_ref())?;
+        Some((file, found))
     })
 }
 
 fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServer {
-    let inner = file
-        .strip_prefix("src/")
-        .filter(|_| !source.has("src/__init__.py"));
+    let inner = if source.has("src/__init__.py") {
+        None
+    } else {
+        file.strip_prefix("src/")
+    };
     let module = inner
         .unwrap_or(file)
         .trim_end_matches(".py")
@@ -159,13 +160,8 @@ fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServe
     let target = |name: &str| quoted(&format!("{module}:{name}"));
     let uvicorn = |name: &str, option: &str| {
         let directory = inner.map_or("", |_| " --app-dir src");
-        (
-            "uvicorn",
-            format!(
-                "{}{option}{directory}",
-                ASGI.replace("{app}", &target(name))
-            ),
-        )
+        let command = ASGI.replace("{app}", &target(name));
+        ("uvicorn", format!("{command}{option}{directory}"))
     };
     let (package, command) = match application {
         Application::Asgi(name) => uvicorn(name, ""),
@@ -250,6 +246,6 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
     let is_name = !name.is_empty()
         && name
             .chars()
-            .all(|one| one.is_ascii_alphanumeric() || one == '_');
+            .all(|character| character.is_ascii_alphanumeric() || character == '_');
     is_name.then_some((name, value.trim_start()))
 }

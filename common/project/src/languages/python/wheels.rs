@@ -52,9 +52,9 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
     let text = texts.collect::<Vec<_>>().join("\n");
     let limits = LIMITS.iter().filter(|(name, first, other, _)| {
         // The last release of passlib is from 2020.
-        let is_old = |one: &Dependency| {
+        let is_old = |package: &Dependency| {
             *name == "passlib"
-                || (!one.version.is_empty() && one.version.as_slice() < first.as_slice())
+                || (!package.version.is_empty() && package.version.as_slice() < first.as_slice())
         };
         packages.get(name).is_some_and(is_old)
             && !compile(&format!(r"(?mi)^{other}\S*? *[<>=~!@]")).is_match(&text)
@@ -70,12 +70,10 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
 /// Chooses an older Python if the project names none and its packages are older than the newest.
 pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {
     for (names, libraries) in LIBRARIES {
-        for (package, library) in packages
-            .get(names)
-            .into_iter()
-            .flat_map(|one| libraries.iter().map(move |library| (one, library)))
-        {
-            apt::add(library, &package.file, source, draft);
+        if let Some(package) = packages.get(names) {
+            for library in libraries {
+                apt::add(library, &package.file, source, draft);
+            }
         }
     }
     let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
@@ -103,33 +101,27 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
                 .toolchains
                 .is_some_and(|known| known.current.is_empty())
         {
-            toolchain::add(
-                source,
-                draft,
-                tool.name,
-                (Some((format!("3.{limit}"), file)), file),
-            );
+            let declared = Some((format!("3.{limit}"), file.as_str()));
+            toolchain::add(source, draft, tool.name, (declared, file));
         }
         return;
     }
     let installed = source
         .runtimes
         .iter()
-        .filter(|one| one.plugin == runtime::PYTHON);
-    let minors = installed.filter_map(|one| {
-        one.version
-            .strip_prefix("3.")?
-            .split('.')
-            .next()?
-            .parse::<u32>()
-            .ok()
+        .filter(|offered| offered.plugin == runtime::PYTHON);
+    let minors = installed.filter_map(|python| {
+        let rest = python.version.strip_prefix("3.")?;
+        rest.split('.').next()?.parse::<u32>().ok()
     });
     // The newest that fits, or else the nearest.
     let best = minors
         .filter(|minor| *minor >= OLDEST)
         .min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
     let is_open = |language: &Language| language.version == runtime::LATEST;
-    if let Some(minor) = best.filter(|_| draft.language.as_ref().is_some_and(is_open)) {
+    if let Some(minor) = best
+        && draft.language.as_ref().is_some_and(is_open)
+    {
         draft.language = Some(Language::new(runtime::PYTHON, format!("3.{minor}"), file));
     }
 }
