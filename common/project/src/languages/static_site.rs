@@ -19,66 +19,53 @@ const HUGO: [&str; 4] = [
 /// The alternative to the configuration of a web server.
 pub(crate) const SITES: &str = "use `_redirects` and `_headers` for the special rules of a site";
 
+/// The configuration of a Hugo site. Other programs use its older name too.
+fn detect_hugo(source: &Source<'_>) -> Option<&'static str> {
+    HUGO.into_iter().find(|file| source.has(file)).or_else(|| {
+        let text = source.text("config.toml")?;
+        toml_text(&text, &["baseURL"]).or_else(|| toml_text(&text, &["baseurl"]))?;
+        let folders = ["content/", "layouts/", "themes/"];
+        let has_pages = folders.iter().any(|folder| source.has_below(folder));
+        has_pages.then_some("config.toml")
+    })
+}
+
 /// Adds a Hugo site, which may also have the files of Go and Node.js; returns false for other projects.
 pub(crate) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let older = source.text("config.toml").filter(|text| {
-        let has_pages = source.paths.iter().any(|path| {
-            ["content/", "layouts/", "themes/"]
-                .iter()
-                .any(|folder| path.starts_with(folder))
-        });
-        has_pages
-            && ["baseURL", "baseurl"]
-                .iter()
-                .any(|key| toml_text(text, &[key]).is_some())
-    });
-    let file = HUGO
-        .into_iter()
-        .find(|file| source.has(file))
-        .or_else(|| older.map(|_| "config.toml"));
-    let Some(file) = file.filter(|_| draft.has_no_processes()) else {
+    let (true, Some(file)) = (draft.has_no_processes(), detect_hugo(source)) else {
         return false;
     };
-    if !toolchain::add(
-        source,
-        draft,
-        "hugo",
-        (declared::first(source, "hugo", &[]), file),
-    ) {
+    let declared = declared::first(source, "hugo", &[]);
+    if !toolchain::add(source, draft, "hugo", (declared, file)) {
         draft.require("hugo", "apt install hugo", file);
     }
     node::add_packages(source, draft);
     // The site has several hostnames here.
     draft.prepare("hugo --minify --baseURL /", file);
-    draft.serve(
-        Program::Files(publish_dir(source).unwrap_or_else(|| "public".to_owned())),
-        file,
-    );
+    let root = publish_dir(source).unwrap_or_else(|| "public".to_owned());
+    draft.serve(Program::Files(root), file);
     true
 }
 
 /// Adds the site of MkDocs or `netlify.toml`, unless the project has a program.
 pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
     let netlify = source.text(NETLIFY);
-    let mkdocs = MKDOCS
-        .into_iter()
-        .find_map(|file| Some((file, source.text(file)?)));
-    if let Some((file, text)) = mkdocs.filter(|_| draft.has_no_processes()) {
+    if draft.has_no_processes()
+        && let Some((file, text)) = source.first_text(&MKDOCS)
+    {
         draft
             .language
             .take_if(|language| language.plugin != runtime::PYTHON);
         draft
             .language
             .get_or_insert_with(|| Language::latest(runtime::PYTHON, file));
-        let requirements = ["docs/requirements.txt"]
-            .into_iter()
-            .find(|file| source.has(file));
-        let theme = if text.contains("material") {
+        let packages = if source.has("docs/requirements.txt") {
+            "-r docs/requirements.txt"
+        } else if text.contains("material") {
             "mkdocs-material"
         } else {
             "mkdocs"
         };
-        let packages = requirements.map_or_else(|| theme.to_owned(), |file| format!("-r {file}"));
         draft.arrange(format!("[ -e .venv/bin/mkdocs ] || {{ python -m venv .venv && .venv/bin/pip install {packages}; }}"), file);
         draft.prepare(
             ".venv/bin/mkdocs build --site-dir site && rm -r .venv",
@@ -86,18 +73,19 @@ pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
         );
         draft.serve(Program::Files("site".to_owned()), file);
     }
-    if let Some(root) = publish_dir(source).filter(|_| draft.has_no_processes()) {
-        let command = netlify
-            .as_ref()
-            .and_then(|text| toml_text(text, &["build", "command"]));
-        if let Some(command) =
-            command.filter(|command| draft.prepare.iter().all(|known| known.text != *command))
+    if draft.has_no_processes()
+        && let Some(root) = publish_dir(source)
+    {
+        if let Some(text) = &netlify
+            && let Some(command) = toml_text(text, &["build", "command"])
+            && draft.prepare.iter().all(|known| known.text != command)
         {
             draft.prepare(command, NETLIFY);
         }
         draft.serve(Program::Files(root), NETLIFY);
     }
     if netlify.is_some() {
+        draft.used.insert(NETLIFY.to_owned());
         draft.notice(format!("{NETLIFY} is not read, except for the directory and the command of a static site: {SITES}"));
     }
 }
