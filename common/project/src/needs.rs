@@ -41,6 +41,8 @@ use crate::plan::rules::{Generation, Rule};
 pub struct Existing {
     /// The variables that users have set, for it or its workspace. Secrets are empty.
     pub variables: BTreeMap<String, String>,
+    /// The names of the variables in the manifest of its current release.
+    pub manifest_variables: BTreeSet<String>,
     /// The name of its first service of each plugin.
     pub services: BTreeMap<String, String>,
     /// The paths that it keeps, once it has had a release. From then on, it gets no further databases.
