@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, PmOutput, default_timeout};
+use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
 pub(crate) use integration::{body, deploy};
@@ -70,9 +71,32 @@ pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) ->
     command
         .args(["-euo", "pipefail", "-c", line])
         .current_dir(directory);
-    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(default_timeout() * 3, output).await;
-    Ok(output
-        .with_context(|| format!("`{line}` does not end"))??
-        .into())
+    command.stdin(Stdio::null()).kill_on_drop(true);
+    let mut child = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let mut pipes = (child.stdout.take().zip(child.stderr.take())).context("bash has no pipes")?;
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let finished = async {
+        tokio::try_join!(
+            child.wait(),
+            pipes.0.read_to_end(&mut stdout),
+            pipes.1.read_to_end(&mut stderr)
+        )
+    };
+    // `pm up` installs hundreds of packages, which takes over six minutes next to five other tests.
+    let finished = tokio::time::timeout(default_timeout() * 8, finished).await;
+    let (status, ..) = finished.with_context(|| {
+        let printed = String::from_utf8_lossy(&stdout) + String::from_utf8_lossy(&stderr);
+        format!(
+            "`{line}` does not end; it printed:
+{printed}"
+        )
+    })??;
+    Ok(PmOutput::from(Output {
+        status,
+        stdout,
+        stderr,
+    }))
 }

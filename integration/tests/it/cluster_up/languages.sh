@@ -30,7 +30,8 @@ up_with_mirror() {
     grep -oP 'https://paasmaker\.\K[^/]*' up | tail -1 >hostname
     ssh one "sed -i -E 's,http://\S+,$mirror/debian,' /etc/apt/sources.list
         echo 'toolchains: $mirror/conda-forge' >>/etc/paasmaker/paasmaker.yml; systemctl restart paasmaker"
-    until pm cluster backup --accept-risk >/dev/null 2>&1 && pm cluster status >/dev/null 2>&1; do pause; done
+    until pm cluster backup --accept-risk >/dev/null 2>&1; do pause; done
+    until pm cluster status >status 2>&1; do tail -1 status && pause; done | stdbuf -oL uniq
 }
 
 # For recipes.rs. A rented server has Debian's security archive, and reaches PyPI.
