@@ -161,10 +161,14 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     prints(dev, "user list", &["laura"]).await?;
     prints(dev, "token list", &["ci"]).await?;
     let drop = "\\set own :DBNAME\n\\connect postgres\nDROP DATABASE :own WITH (FORCE);\n";
-    let dropped =
-        integration::PmOutput::with_input(&dev.config_home(), &["service", "shell", "notes"], drop)
-            .await?;
-    assert!(dropped.stdout.contains("DROP DATABASE"), "{dropped:?}");
+    // The application cannot end the session of a backup, and an overdue backup begins at the start.
+    eventually("the database is dropped", || async {
+        let (home, shell) = (dev.config_home(), ["service", "shell", "notes"]);
+        let output = integration::PmOutput::with_input(&home, &shell, drop).await;
+        println!("{output:?}");
+        output.ok()?.stdout.contains("DROP DATABASE").then_some(())
+    })
+    .await?;
     prints(dev, "service restore notes db --backup 1 --yes", &[]).await?;
     answers(dev, "notes", "released").await
 }

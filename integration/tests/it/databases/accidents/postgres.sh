@@ -23,7 +23,8 @@ dump() {
 
 works() { [ "$(sql <<<"SET app.tenant = 1; SELECT tenant, hour, current_setting('timezone') FROM notes, hours")" = '1|9|Asia/Tokyo' ]; }
 
-dropped() { outside 'DROP DATABASE :"own" WITH (FORCE)'; }
+# The application cannot end the session of a backup.
+dropped() { eventually outside 'DROP DATABASE :"own" WITH (FORCE)'; }
 emptied() { sql <<<'DROP SCHEMA shop CASCADE; ALTER DATABASE :"DBNAME" RESET ALL'; }
 changed_password() { sql <<<"ALTER ROLE CURRENT_USER PASSWORD 'another'"; }
 locked() { outside 'ALTER DATABASE :"own" SET default_transaction_read_only = on; ALTER DATABASE :"own" ALLOW_CONNECTIONS false'; }
