@@ -40,8 +40,17 @@ pub(super) struct Fleet {
 
 impl Fleet {
     pub(super) async fn with(quantity: u32, crons: &str) -> Self {
+        Self::at_rate(RATE, quantity, crons).await
+    }
+
+    /// For manual runs. They are dated by the time of the log, so a fast clock would find them overdue.
+    async fn in_real_time(crons: &str) -> Self {
+        Self::at_rate(1, 1, crons).await
+    }
+
+    async fn at_rate(rate: u32, quantity: u32, crons: &str) -> Self {
         let start = Timestamp(real_now().0 + DEPLOYED_WITHIN);
-        let processes = Processes::start(start, RATE).await;
+        let processes = Processes::start(start, rate).await;
         let client = processes.client();
         let receiver = Receiver::new();
         let urls = processes.urls();
@@ -52,7 +61,7 @@ impl Fleet {
             client,
             receiver,
             application,
-            wall: WallClock::scaled(start, RATE),
+            wall: WallClock::scaled(start, rate),
             _node: node,
         };
         fleet.wait_until(start).await;
@@ -286,7 +295,7 @@ mod full {
     #[tokio::test]
     async fn log_of_a_run_is_read_through_any_pacemaker_while_its_runner_lives() {
         let cron = format!("{{runspec: \"{NEVER}\", uri: /ok, name: cron}}");
-        let mut fleet = Fleet::with(1, &cron).await;
+        let mut fleet = Fleet::in_real_time(&cron).await;
         let key = key();
         let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
         let run = ended(&fleet.client, started.await.unwrap().id).await;
@@ -323,7 +332,7 @@ mod full {
     #[tokio::test]
     async fn outcome_of_a_deposed_leaders_request_still_arrives() {
         let cron = format!("{{runspec: \"{NEVER}\", uri: /gate, name: cron, timeout: 1h}}");
-        let fleet = Fleet::with(1, &cron).await;
+        let fleet = Fleet::in_real_time(&cron).await;
         let key = key();
         let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
         let run = started.await.unwrap();

@@ -126,8 +126,10 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     drop(world.client);
     world.pacemaker.crash();
     let since = wall.now();
+    // Half a minute after a slot, so that only `missed: once` still runs it.
+    let last_slot = Timestamp((since.0 + OUTAGE) / 60_000 * 60_000);
     eventually("the outage lasts", async || {
-        (wall.now() > Timestamp(since.0 + OUTAGE)).then_some(())
+        (wall.now() > Timestamp(last_slot.0 + 31_000)).then_some(())
     })
     .await;
 
@@ -160,14 +162,13 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     };
     assert!(missed.count >= 2, "{missed:?}");
     let calls = receiver.calls_of("/ok?once");
-    let during = |slot: Timestamp| slot > since && slot.0 + 30_000 < started.0;
     let once = runs("once").await;
-    let caught_up: Vec<_> = once
-        .iter()
-        .filter(|run| during(run.last_scheduled) && run.attempts > 0)
-        .collect();
-    assert_eq!(caught_up.len(), 1, "{once:?}");
-    let sent = calls.iter().filter(|call| call.run() == caught_up[0].id.0);
+    let is_sent = |run: &&CronRunView| run.scheduled > since && run.attempts > 0;
+    let caught_up = once.iter().find(is_sent).unwrap();
+    // A slow start makes the outage longer.
+    let outage_end = last_slot..=started;
+    assert!(outage_end.contains(&caught_up.scheduled), "{once:?}");
+    let sent = calls.iter().filter(|call| call.run() == caught_up.id.0);
     assert_eq!(sent.count(), 1);
 }
 
