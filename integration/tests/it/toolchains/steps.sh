@@ -132,7 +132,7 @@ major_of() { sql "$1" 'show server_version' | cut -d . -f 1; }
 
 database_in_its_version() {
     with_database shop ', version: 16, extensions: [vector]'
-    pm deploy shop
+    pm deploy shop | has 'the programs of its server `db.shop` are being downloaded'
     equal "$(major_of shop)" 16
     sql shop "create table items (name text primary key, place vector(2)); insert into items values ('tea', '[1,2]')"
     pm status db.shop | has 'PostgreSQL 16.'
@@ -155,14 +155,22 @@ upgrade_and_undo() {
     pm service export shop db | has 'Dumped by pg_dump version 18.'
 }
 
+# The rounds of the archive are so short here that a restart of the server is reported, until the next round.
+becomes_well() {
+    until pm cluster status >status; do
+        tail -n +7 status | tee -a /dev/stderr | fails grep 'no longer installed'
+        pause
+    done
+}
+
 minor_update() {
     pm service upgrade shop db --yes | has 'runs the newest minor release'
     equal "$(major_of shop) $(sql shop 'select name from items')" '18 tea'
     # Release 1 is still assigned, and has no toolchain for this data.
-    pm cluster status | fails grep 'no longer installed'
+    becomes_well
     pm service upgrade shop db --undo --yes
     equal "$(major_of shop)" 16
-    pm cluster status | fails grep 'no longer installed'
+    becomes_well
 }
 
 recover_a_moment() {
