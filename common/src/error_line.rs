@@ -29,14 +29,25 @@ const EPILOGUES: [&str; 9] = [
     "paasmaker: ",
 ];
 
-/// The last exception in an output, or else its last line with a word such as "error". None if it has neither.
+/// The first error of a compiler in an output, or else its last exception, or else its last line with a word such as
+/// "error".
 #[must_use]
 pub fn error_line(output: &str) -> Option<String> {
     let lines = output.lines().map(str::trim);
     let mut lines = lines.filter(|line| !EPILOGUES.iter().any(|start| line.starts_with(start)));
-    let exception = lines.clone().rfind(|line| is_exception(line));
-    let line = exception.or_else(|| lines.rfind(|line| has_error_word(line)))?;
+    let compiler = output.lines().find_map(compiler_error);
+    let specific = compiler.or_else(|| lines.clone().rfind(|line| is_exception(line)));
+    let line = specific.or_else(|| lines.rfind(|line| has_error_word(line)))?;
     Some(line.chars().take(LINE_MAX_CHARACTERS).collect())
+}
+
+/// The text of a line such as `a.c:2:10: fatal error: …`, without the prefix that npm adds.
+fn compiler_error(line: &str) -> Option<&str> {
+    let (start, _) = line.split_once(" error: ")?;
+    let place = start.trim_end_matches(" fatal").rsplit(' ').next()?;
+    let (file, position) = place.split_once(':')?;
+    let is_source = file.contains('.') && position.matches(':').count() == 2;
+    is_source.then(|| line.trim_start_matches("npm error").trim())
 }
 
 /// True for `KeyError: 'A'`, `Error [CODE]: …` and `django.core.exceptions.ImproperlyConfigured: …`.
@@ -67,6 +78,15 @@ mod tests {
                 "  File \"a.py\", line 1\nKeyError: 'KEY'\n[ERROR] Worker failed to boot.\ngunicorn.errors.HaltServer: <3>",
                 "KeyError: 'KEY'",
             ),
+            (
+                "npm error ../a.c:2:10: fatal error: uv.h: No such file\nnpm error gyp ERR! not ok",
+                "../a.c:2:10: fatal error: uv.h: No such file",
+            ),
+            (
+                "a.cc:7:1: error: no `Foo`\ngyp ERR! stack Error: `make` failed",
+                "a.cc:7:1: error: no `Foo`",
+            ),
+            ("12:30:01: error: slow\nKeyError: 'A'", "KeyError: 'A'"),
             (
                 "starting\nsh: 1: serve: not found\npaasmaker: could not go on",
                 "sh: 1: serve: not found",

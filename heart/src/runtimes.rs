@@ -29,6 +29,7 @@ use common::id::PluginName;
 use common::instance::{Failure, FailureCode};
 use common::manifest::runtime::{IMAGE, LATEST, NODE, PYTHON};
 use common::toolchain::Tool;
+use common::toolchain::tools::NODE_HEADERS;
 
 use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
 use crate::failure::{failure, failure_of};
@@ -212,7 +213,7 @@ impl<'a> NodeRuntime<'a> {
             let path = environment.entry("PATH".to_owned()).or_default();
             *path = format!("{root}/bin:{path}");
             if fetched.plugin == NODE {
-                // Native modules need the headers of this version.
+                // Native modules need the headers of this version, whose node-gyp may only know this name.
                 environment
                     .entry("npm_config_nodedir".to_owned())
                     .or_insert(root);
@@ -228,7 +229,7 @@ impl<'a> NodeRuntime<'a> {
             .filter(|prefix| prefix.join("include/node/node.h").exists());
         if let Some(prefix) = prefix.filter(|_| self.runtime.name() == NODE) {
             environment
-                .entry("npm_config_nodedir".to_owned())
+                .entry(NODE_HEADERS.to_owned())
                 .or_insert_with(|| prefix.display().to_string());
         }
         let path = environment.entry("PATH".to_owned()).or_default();
@@ -459,6 +460,6 @@ mod tests {
             crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
         let mut environment = BTreeMap::new();
         runtime.add_to(&mut environment, &directory, true).unwrap();
-        assert_eq!(Path::new(&environment["npm_config_nodedir"]), prefix.path());
+        assert_eq!(Path::new(&environment[NODE_HEADERS]), prefix.path());
     }
 }

@@ -121,8 +121,9 @@ mod tests {
     #[test]
     fn range_gets_the_current_long_term_release_that_fits() {
         for (wanted, expected) in [
-            ("latest", Some("26.10.0")),
-            (">=18", Some("26.10.0")),
+            ("latest", Some("24.16.0")),
+            (">=18", Some("24.16.0")),
+            (">=25", Some("26.10.0")),
             (">=18 <26", Some("24.16.0")),
             ("^20.19 || ^22.12", Some("22.22.3")),
             ("25", Some("25.8.2")),
@@ -180,6 +181,14 @@ mod tests {
         };
 
         assert_eq!(node.choose(&request, &available).unwrap(), [22, 22, 3]);
+        let after_default = ToolSpec {
+            series: Some("26".to_owned()),
+            ..request
+        };
+        assert_eq!(
+            node.choose(&after_default, &available).unwrap(),
+            [26, 10, 0]
+        );
         assert_eq!(
             node.newer("latest", &[22, 11, 0], &available).unwrap(),
             "22.22.3"

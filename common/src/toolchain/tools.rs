@@ -12,6 +12,8 @@ pub const POSTGRES: &str = "postgres";
 pub const POSTGIS: &str = "postgis";
 /// The first PostgreSQL whose toolchain can read all data of a distribution's build. Older ones lack ICU or LZ4.
 pub const FIRST_COMPLETE_VERSION: u32 = 17;
+/// The variable that tells node-gyp where the headers of Node.js are. npm warns about its older name.
+pub const NODE_HEADERS: &str = "npm_package_config_node_gyp_nodedir";
 /// The runtime of a managed PostgreSQL.
 const POSTGRES_SERVER: &str = "paasmaker.server.postgres";
 
@@ -105,9 +107,10 @@ pub const TOOLS: &[Tool] = &[
     Tool { program: "python3", runtime: Some("paasmaker.runtime.python"), series_length: 2, default_series: Some("3.14"),
         support: &[("3.10", 2026, 10), ("3.11", 2027, 10), ("3.12", 2028, 10), ("3.13", 2029, 10), ("3.14", 2030, 10)],
         ..conda("python", "Python", &["python"]) },
-    Tool { runtime: Some("paasmaker.runtime.node"), default_series: Some("26"),
+    // Packages in many lock files use interfaces that Node.js 25 has removed.
+    Tool { runtime: Some("paasmaker.runtime.node"), default_series: Some("24"),
         support: &[("20", 2026, 4), ("22", 2027, 4), ("24", 2028, 4), ("26", 2029, 4)],
-        variables: &[("npm_config_nodedir", "{}")],
+        variables: &[(NODE_HEADERS, "{}")],
         ..conda("node", "Node.js", &["nodejs"]) },
     // Many gems still exclude Ruby 4.
     Tool { runtime: Some("paasmaker.runtime.ruby"), series_length: 2, default_series: Some("3.4"), unpatched: &["3.2", "3.3"],

@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use common::toolchain::tools::NODE_HEADERS;
+
 use crate::machine::disk_usage::disk_fill;
 use crate::machine::removal::discard;
 use crate::packages::layers;
@@ -14,8 +16,8 @@ use crate::sandbox::{Mount, chown_all};
 /// Where `prepare` commands see it.
 const SANDBOX_PATH: &str = "/cache";
 /// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
-/// directory already exists and was made from the same files.
-pub(super) const COMMAND: &str = include_str!("cached.sh");
+/// directory already exists and was made from the same files. It also puts the headers of Node.js into the cache.
+pub(super) const COMMAND: &str = concat!(include_str!("cached.sh"), include_str!("headers.sh"));
 /// The size above which the cache is cleared. A few gigabytes hold several versions of everything that an application
 /// installs.
 const MAX_BYTES: u64 = 5_000_000_000;
@@ -68,7 +70,7 @@ impl Cache {
             environment.entry(name.to_owned()).or_insert(path);
         }
         let headers = Path::new(HEADERS).exists();
-        let headers = headers.then_some(("npm_config_nodedir", "/usr"));
+        let headers = headers.then_some((NODE_HEADERS, "/usr"));
         for (name, value) in QUIET_ENV.into_iter().chain(headers) {
             let value = value.to_owned();
             environment.entry(name.to_owned()).or_insert(value);
@@ -107,6 +109,28 @@ impl Cache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_gyp_finds_the_headers_of_node_and_libuv_in_its_cache() {
+        let (prefix, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let version = b"#define NODE_MAJOR_VERSION 24\n#define NODE_MINOR_VERSION 1\n#define NODE_PATCH_VERSION 0\n";
+        for name in ["node/node_version.h", "uv.h", "sqlite3.h"] {
+            host::write_private(&prefix.path().join("include").join(name), version).unwrap();
+        }
+
+        for _ in 0..2 {
+            let status = std::process::Command::new("bash")
+                .args(["-euc", COMMAND])
+                .env(NODE_HEADERS, prefix.path())
+                .env("XDG_CACHE_HOME", cache.path())
+                .status();
+            assert!(status.unwrap().success());
+        }
+
+        let has = |path| cache.path().join("node-gyp/24.1.0").join(path).exists();
+        assert!(has("include/node/node_version.h") && has("deps/uv/include/uv.h"));
+        assert!(!has("deps/uv/include/sqlite3.h"));
+    }
 
     #[test]
     fn cache_variables_are_set_unless_the_application_overrides_them() {
