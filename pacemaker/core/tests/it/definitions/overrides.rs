@@ -39,6 +39,13 @@ fn an_override_has_the_effect_of_editing_the_manifest() {
             "limits: {cpu: 2}",
         ),
         ("", "scale.max", "off", ""),
+        ("", "stop.signal", "QUIT", "stop: {signal: QUIT}"),
+        (
+            "stop: {signal: INT}",
+            "stop_grace_period",
+            "2m",
+            "stop: {signal: INT, grace: 2m}",
+        ),
     ] {
         let spec = overridden(line, key, value).unwrap();
 
@@ -58,6 +65,7 @@ fn unknown_keys_and_invalid_values_are_refused() {
     for (key, value) in [
         ("limits.memroy", "1G"),
         ("memory", "plenty"),
+        ("stop.signal", "STOP"),
         ("port", "70000"),
     ] {
         assert!(overridden("", key, value).is_err(), "{key}={value}");
