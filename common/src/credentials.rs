@@ -27,13 +27,14 @@ const MARKER: char = '\u{1}';
 
 /// The variables that nodes add, each with a description in place of its value, which differs between instances. The
 /// API cannot list them, because released clients refuse reserved names.
-const PLATFORM_VARIABLES: [(&str, &str); 15] = [
+const PLATFORM_VARIABLES: [(&str, &str); 16] = [
     ("PORT", "the port to listen on; not for workers"),
     ("PM_PORT", "the same as PORT"),
     ("PM_PUBLIC_URL", "the type's URL, if it is public"),
     ("PM_URLS", "the URLs of all public types"),
     ("PM_SERVICES", "the credentials of all services"),
     ("PM_METADATA", "the application, release and tags"),
+    ("PM_COMMIT", "the release's commit, if it is known"),
     ("PM_INSTANCE", "the instance's number"),
     ("PM_INSTANCE_TYPE", "the instance's type"),
     ("PM_CRON_KEY", "the signing key, if there are crons"),

@@ -104,6 +104,7 @@ impl State {
             .get(&id)
             .and_then(|number| application.versions.get(number))
             .unwrap_or(version);
+        env.extend(origin.commit_variable());
         Some(AssignedInstance {
             id,
             goal,
@@ -194,6 +195,7 @@ impl State {
         let prepare = version.spec.prepare.as_ref()?;
         let mut env = prepare.env.clone();
         let mut secrets = version.add_variables(&mut env, None);
+        env.extend(version.commit_variable());
         let images: Vec<ImageSpec> = version.spec.images().cloned().collect();
         for (host, registry) in self
             .registries_of(application.workspace)
@@ -254,13 +256,14 @@ impl State {
     ) -> Option<AssignedBuild> {
         let release = version.spec.release.as_ref()?;
         let spec = version.release_type()?;
-        let (env, secrets) = if release.instance_type.is_some() {
+        let (mut env, secrets) = if release.instance_type.is_some() {
             version.environment_of(spec)
         } else {
             let mut env = release.env.clone();
             let secrets = version.add_variables(&mut env, None);
             (env, secrets)
         };
+        env.extend(version.commit_variable());
         let mut services = version.service_credentials();
         let confinement = self.confinement(application, version);
         Some(AssignedBuild {
@@ -337,6 +340,13 @@ impl State {
 }
 
 impl Version {
+    /// The variable with its commit. Clients can send any text, so only a hash is passed on.
+    pub(crate) fn commit_variable(&self) -> Option<(String, String)> {
+        let commit = &self.revision.as_ref()?.commit;
+        let is_hash = commit.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_hash.then(|| ("PM_COMMIT".to_owned(), commit.clone()))
+    }
+
     /// The variables of a type with those of services and settings, and the names of the secret ones.
     pub(crate) fn environment_of(
         &self,
