@@ -19,7 +19,7 @@ use common::id::{
     WorkspaceId, WorkspaceStub,
 };
 use common::instance::InstanceState;
-use common::job::JobKind;
+use common::job::{JobKind, StepName};
 use common::manifest::runtime::LATEST;
 use common::manifest::service::{ATTACHED, FILESYSTEM, Server, runs_in_image, server, serverless};
 use common::protocol::Feature;
@@ -331,10 +331,15 @@ impl State {
                 "its server could not be started: {reason} (`pm logs {name}` has its output)"
             ));
         }
+        let record = self.running_job(server);
+        let download = record.filter(|record| record.step() == Some(StepName::Prepare));
         ServerState::Waiting(match failure {
             Some(failure) => format!(
                 "its server is not running: {} (`pm logs {name}` has its output)",
                 failure.message
+            ),
+            None if let Some(job) = download.map(|record| record.job.id) => format!(
+                "the programs of its server `{name}` are being downloaded, which can take minutes: `pm job follow {job}` shows the progress"
             ),
             None => format!("its server `{name}` is starting"),
         })
