@@ -31,7 +31,7 @@ pub enum PlanTopic {
     Language,
     /// A package or a command of the build, or a release command.
     Build,
-    /// A process.
+    /// A process. Among the findings of a job, it marks a server error on the first page.
     Start,
     /// A database.
     Database,

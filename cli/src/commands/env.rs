@@ -299,14 +299,17 @@ async fn change(
         ));
     }
     if let Some(started) = &changed.job {
-        return finish(connection, started, &action, target.detach).await;
+        finish(connection, started, &action, target.detach).await?;
+    } else {
+        let text = match (changed.is_changed, is_set) {
+            (false, _) => "Nothing changed.",
+            (true, true) => "Saved. The settings take effect with the next deployment or start.",
+            (true, false) => "Unset.",
+        };
+        connection.output.result(&changed, |_| text.to_owned())?;
     }
-    let output = connection.output;
-    output.result(&changed, |changed| match changed.is_changed {
-        false => "Nothing changed.".to_owned(),
-        true if is_set => {
-            format!("Saved. The settings take effect with the next deployment of `{application}`.")
-        }
-        true => "Unset.".to_owned(),
-    })
+    if changed.is_changed && changed.read_by_build.is_empty() {
+        super::set::suggest_retry(connection, application).await;
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use common::api::ApplicationView;
 use common::api::runs::{RUN, RunEnd, RunRequest, START, StartRun, Terminal, TerminalSize};
 use common::frames::{FrameKind, Frames, frame};
-use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName};
+use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
 use futures_util::{StreamExt as _, stream};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
@@ -32,6 +32,12 @@ pub(crate) struct RunArguments {
     /// Use the runtime and variables of this instance type [default: the first one].
     #[arg(long = "type", value_name = "TYPE")]
     instance_type: Option<InstanceTypeName>,
+    /// Use this failed release [default: the current one, or else the newest one].
+    #[arg(long, value_parser = crate::terminal::value::release)]
+    release: Option<VersionNumber>,
+    /// Skip the `startup` commands.
+    #[arg(long, conflicts_with = "detach")]
+    no_startup: bool,
     /// Return immediately instead of waiting.
     #[arg(long)]
     detach: bool,
@@ -82,6 +88,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
         let wanted = StartRun {
             command: command.clone(),
             instance_type: instance_type.clone(),
+            release: arguments.release,
         };
         let started = connection
             .change(&START, application.id, &wanted, &action)
@@ -91,9 +98,10 @@ pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
     let request = RunRequest {
         command: command.clone(),
         instance_type: instance_type.clone(),
+        release: arguments.release,
         instance: None,
         keeps_output: !io::stdout().is_terminal(),
-        skips_startup: false,
+        skips_startup: arguments.no_startup,
         terminal: terminal(),
     };
     run_attached(connection, application.id, request, action).await
@@ -117,6 +125,7 @@ pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> 
     let request = RunRequest {
         command: arguments.command.clone(),
         instance_type: None,
+        release: None,
         instance: Some(instance),
         keeps_output: !io::stdout().is_terminal(),
         skips_startup: false,

@@ -224,6 +224,7 @@ fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
     RunRequest {
         command,
         instance_type: None,
+        release: None,
         instance: None,
         keeps_output: true,
         // Startup commands may need the data that is to be imported, or create it themselves.

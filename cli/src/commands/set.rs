@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use common::api::VersionState;
 use common::api::definitions::{SET, SetRequest};
+use common::api::{ApplicationView, VersionState, VersionView};
 use common::id::{ApplicationName, InstanceTypeName};
 
 use super::definitions::fetch;
@@ -21,13 +21,14 @@ use crate::terminal::suggestion::typed_application;
   pm set shop port=8080 health=/up memory=512M
   pm set shop scale.min=1 scale.max=4 sleep=off
   pm set shop --type worker command='python worker.py'
+  pm set shop stop.signal=QUIT stop.grace=2m
   pm set shop --unset port
 
 The values override the manifest's in later deployments too. `off` removes a key that the manifest has.")]
 pub(crate) struct SetArguments {
     /// The application.
     application: ApplicationName,
-    /// Values for command, port, image, sleep, exclusive, health, and the keys below health, limits and scale [default: list them].
+    /// Values for command, port, image, sleep, exclusive, health, and the keys below health, limits, scale and stop [default: list them].
     #[arg(value_name = "KEY=VALUE", value_parser = assignment)]
     values: Vec<(String, String)>,
     /// Go back to the manifest's value for these keys.
@@ -81,30 +82,34 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     })
     .await?;
     if let Some(started) = defined.jobs.first() {
-        return finish(connection, started, &action, arguments.detach).await;
+        finish(connection, started, &action, arguments.detach).await?;
+    } else {
+        connection.print(&defined, |_| "Saved.".to_owned())?;
     }
-    let retry = retry_hint(connection, name).await?;
-    connection.print(&defined, |_| format!("Saved.{retry}"))
+    suggest_retry(connection, name).await;
+    Ok(())
 }
 
-/// A sentence about trying a failed first deployment again; empty for other applications.
-pub(crate) async fn retry_hint(
-    connection: &Connection,
-    name: &ApplicationName,
-) -> CommandResult<String> {
-    let view = connection.application(name).await?;
-    let is_built = view.current.is_none()
-        && view
-            .versions
-            .first()
-            .is_some_and(|one| one.state != VersionState::New);
-    Ok(if is_built {
-        format!(
-            " `pm restart {}` tries the last release again, without a build.",
-            typed_application(&view)
-        )
-    } else {
-        String::new()
+/// Prints the command that starts the newest code with the changed settings, if that code has never been current.
+pub(crate) async fn suggest_retry(connection: &Connection, name: &ApplicationName) {
+    // The change has succeeded, even if this request fails.
+    let view = connection.application(name).await;
+    if let Some(command) = view.ok().as_ref().and_then(retry_command) {
+        let hint = format!("`{command}` tries the last deployment again, without a build.");
+        connection.inform(&hint);
+    }
+}
+
+fn retry_command(view: &ApplicationView) -> Option<String> {
+    let code = |version: &VersionView| version.repeats.unwrap_or(version.number);
+    // If a release with the newest code has been current, this finds it.
+    let rank = |version: &&VersionView| (code(version), !version.is_untried, version.number);
+    let last = view.versions.iter().max_by_key(rank)?;
+    let typed = typed_application(view);
+    let is_waiting = !matches!(last.state, VersionState::New | VersionState::Running);
+    (last.is_untried && is_waiting).then(|| match view.current {
+        Some(_) => format!("pm release promote {typed} {}", last.number),
+        None => format!("pm restart {typed}"),
     })
 }
 

@@ -94,7 +94,7 @@ fn failure(view: &JobView, action: &str) -> CommandError {
         .map(|step| format!("`{}` {}", step.command, step.purpose));
     // Older clusters name none.
     let steps = steps
-        .reduce(|first, second| format!("{first}, and {second}"))
+        .reduce(|first, second| format!("{first}; {second}"))
         .unwrap_or_else(|| format!("`pm why job:{job}` explains the failure"));
     let cause = error_line(&failure.output_tail).map(|line| line + "\n");
     let mut error = CommandError::new(

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::applications::JobStarted;
 use super::{Endpoint, Json, NoQuery, Octets};
 use crate::assignment::AssignedInstance;
-use crate::id::{ApplicationId, InstanceId, InstanceTypeName, JobId};
+use crate::id::{ApplicationId, InstanceId, InstanceTypeName, JobId, VersionNumber};
 use crate::rights::UserRole;
 
 /// Run a one-off command in a new instance of the current release. The instance ends with the command.
@@ -58,6 +58,9 @@ pub struct RunRequest {
     /// The instance type to run as; the first one if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
+    /// A release that has never been current. If omitted, the current one, or else the newest one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<VersionNumber>,
     /// The running instance in which to run it, instead of a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<InstanceId>,
@@ -82,6 +85,9 @@ pub struct StartRun {
     /// The instance type to run as; the first one if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
+    /// A release that has never been current. If omitted, the current one, or else the newest one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<VersionNumber>,
 }
 
 /// A terminal.

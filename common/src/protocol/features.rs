@@ -184,7 +184,9 @@ features! {
         WholePoints: "points that own their definition, and returning to one in a job",
         RestoreJobs: "cloning a service, and restoring it to a time, in one job",
         Rebalancing: "rebalancing in a job",
+        FailedReleases: "one-off commands in a failed release",
         FirstStarts: "deployments that correct and observe a first start",
+        FoundData: "keeping found data before a change, files of any name, and a chosen version of a file",
     ],
 }
 

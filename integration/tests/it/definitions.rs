@@ -49,7 +49,7 @@ async fn failed_first_deployment_is_corrected_and_retried_without_a_build() -> R
         .stderr;
 
     let set = ["set", "shop", "command=python3 -m http.server %(port)d"];
-    let saved = dev.pm(&set).await?.success()?.stdout;
+    let saved = dev.pm(&set).await?.success()?.stderr;
     pm_line(&dev, "restart shop").await?;
 
     assert!(saved.contains("`pm restart shop`"), "{saved}");

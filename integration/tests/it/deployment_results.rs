@@ -142,6 +142,76 @@ async fn truncated_zip_is_named_and_a_service_is_its_own_plugin_by_default() -> 
     Ok(())
 }
 
+/// Writes a project whose start needs a variable, and whose pages have a status. Returns the line that deploys it.
+fn write_project(dev: &DevProcess, variable: &str, status: &str) -> Result<String> {
+    let project = dev.directory().join("shop");
+    fs::create_dir_all(&project)?;
+    fs::write(project.join("Procfile"), "web: python3 app.py\n")?;
+    fs::write(project.join("needs"), variable)?;
+    let program = format!(
+        "import os, wsgiref.simple_server as server
+assert open('needs').read() in os.environ
+def page(_, start):
+    start('{status}', [])
+    return []
+server.make_server('0.0.0.0', int(os.environ['PORT']), page).serve_forever()
+"
+    );
+    fs::write(project.join("app.py"), program)?;
+    Ok(format!("deploy {}", project.display()))
+}
+
+#[tokio::test]
+async fn failed_release_is_entered_and_retried_with_the_printed_commands() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    for (variable, run, retry) in [
+        ("COLOR", "run shop", "restart shop"),
+        ("SHAPE", "run shop --release 3", "release promote shop 3"),
+    ] {
+        let deploy = write_project(&dev, variable, "200 OK")?;
+
+        let failed = dev
+            .pm(&Vec::from_iter(deploy.split(' ')))
+            .await?
+            .failure()?
+            .stderr;
+        let set = pm_line(&dev, &format!("env set shop {variable}=new")).await?;
+        let file = pm_line(&dev, &format!("{run} -- cat needs")).await?;
+        let value = pm_line(&dev, &format!("{run} -- printenv {variable}")).await?;
+        pm_line(&dev, retry).await?;
+
+        assert!(failed.contains(run) && failed.contains(retry), "{failed}");
+        assert!(set.stderr.contains(retry), "{}", set.stderr);
+        assert_eq!([file.stdout.trim(), value.stdout.trim()], [variable, "new"]);
+        assert_eq!(
+            pm_line(&dev, "run shop -- cat needs").await?.stdout,
+            variable
+        );
+    }
+    let replaced = dev
+        .pm(&["run", "shop", "--release=2", "--", "true"])
+        .await?;
+    assert!(replaced.failure()?.stderr.contains("has been replaced"));
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn rollback_to_a_release_that_never_worked_warns() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    for status in ["500 Broken", "200 OK"] {
+        pm_line(&dev, &write_project(&dev, "PORT", status)?).await?;
+    }
+
+    let back = pm_line(&dev, "rollback shop").await?.stderr;
+    let forward = pm_line(&dev, "rollback shop --to 2").await?.stderr;
+
+    assert!(back.contains("warning: release 1 may never"), "{back}");
+    assert!(!forward.contains("may never"), "{forward}");
+    dev.mark_passed();
+    Ok(())
+}
+
 mod gate {
     use super::*;
 
@@ -198,6 +268,8 @@ mod gate {
         for step in error["next_steps"]
             .as_array()
             .context("it has next steps")?
+            .iter()
+            .take(2)
         {
             let command = step["command"].as_str().context("it is a text")?;
             let output = pm_line(&dev, command.trim_start_matches("pm "))

@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::api::instances::HEART_LOG;
 use common::diagnosis::{self, is_debug_page, page_links};
 use common::id::{ApplicationId, JobId};
+use common::plan::{PlanItem, PlanTopic};
 use futures_util::future::join_all;
 use pacemaker_core::State;
 use pacemaker_core::procedures::first_start::DueVisit;
@@ -52,7 +53,7 @@ enum Landing {
 }
 
 /// Returns warnings about broken pages and files; none if this machine cannot reach a router.
-pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<String> {
+pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<PlanItem> {
     let (view, routers) = api.replica.read(|state| {
         (
             state.job_view(job, api.routers),
@@ -73,7 +74,7 @@ pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<String> 
         pages.map(|(index, url)| check_page(api, due, (&visitor, url), due.keeps && index == 0));
     let mut warnings = join_all(pages).await.concat();
     if due.is_first {
-        let warning = visitor.check_debug_mode().await;
+        let warning = visitor.check_debug_mode().await.map(PlanItem::warning);
         warnings.extend(warning.filter(|warning| !warnings.contains(warning)));
     }
     warnings
@@ -85,23 +86,23 @@ async fn check_page(
     due: &DueVisit,
     (visitor, first): (&Visitor, &Url),
     is_main: bool,
-) -> Vec<String> {
+) -> Vec<PlanItem> {
     let (url, status, text) = match visitor.open(first.clone()).await {
         Some(Landing::Page { url, status, text }) => (url, status, text),
         Some(Landing::Elsewhere(target)) => {
             let fault = visitor.fault_of(&target);
             return Vec::from_iter(fault.map(|fault| {
-                format!(
+                PlanItem::warning(format!(
                     "{first} redirects to {}, {fault}",
                     target.origin().ascii_serialization()
-                )
+                ))
             }));
         }
         Some(Landing::Silence) if is_main => {
-            return vec![format!(
+            return vec![PlanItem::warning(format!(
                 "{first} has not responded in {} seconds",
                 FIRST_TIMEOUT.as_secs()
-            )];
+            ))];
         }
         Some(Landing::Silence) | None => return Vec::new(),
     };
@@ -115,6 +116,10 @@ async fn check_page(
     }
     if is_debug_page(&text) {
         warnings.push(debug_warning(first.as_str()));
+    }
+    let mut warnings = Vec::from_iter(warnings.into_iter().map(PlanItem::warning));
+    if let Some(warning) = warnings.first_mut() {
+        warning.topic = status.is_server_error().then_some(PlanTopic::Start);
     }
     warnings
 }

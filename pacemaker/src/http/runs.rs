@@ -56,15 +56,13 @@ async fn run(
     let mut chunks = request.into_body().into_data_stream();
     let (mut wanted, rest) = first_frame::<RunRequest>(&mut chunks).await?;
     let program = program_of(&wanted.command)?;
+    let (release, instance_type) = ((application, wanted.release), wanted.instance_type.as_ref());
     let (node, mut assigned) = match wanted.instance {
         Some(resident) => api.one_offs.copy_instance(application, resident)?,
         None if is_client(&wanted.command, || has_images(&api, application)) => api
             .one_offs
             .prepare_client(application, ClientPurpose::User, &[])?,
-        None => {
-            let instance_type = wanted.instance_type.as_ref();
-            api.one_offs.prepare(application, instance_type, &[])?
-        }
+        None => api.one_offs.prepare(release, instance_type, &[])?,
     };
     if wanted.skips_startup {
         assigned.startup.clear();
@@ -160,8 +158,8 @@ async fn start(
 ) -> ApiResult<JobStarted> {
     let wanted = call.body;
     let program = program_of(&wanted.command)?;
-    let instance_type = wanted.instance_type.as_ref();
-    let (node, assigned) = api.one_offs.prepare(call.path, instance_type, &[])?;
+    let (release, instance_type) = ((call.path, wanted.release), wanted.instance_type.as_ref());
+    let (node, assigned) = api.one_offs.prepare(release, instance_type, &[])?;
     let json = serde_json::to_string(&wanted.command);
     let json = json.map_err(|error| Failure::internal("serializing a command", &error))?;
     let sealed = api.context.sealer.seal(SEALED_COMMAND, &json);

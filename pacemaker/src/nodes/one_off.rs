@@ -6,7 +6,7 @@ use common::api::runs::{HEART_RUN, HeartRun};
 use common::assignment::AssignedInstance;
 use common::credentials::references;
 use common::frames::{FrameKind, frame};
-use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
+use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::public_url::RouterPorts;
 use common::secret::Secret;
 use host::error_chain;
@@ -74,17 +74,17 @@ impl OneOffs {
         Ok(InstanceId(FIRST_ONE_OFF | (getrandom::u64()? >> 16)))
     }
 
-    /// Prepares an instance of the current release with opened secrets, on a node that was not tried.
+    /// Prepares an instance of a release with opened secrets, on a node that was not tried.
     pub(crate) fn prepare(
         &self,
-        application: ApplicationId,
+        release: (ApplicationId, Option<VersionNumber>),
         instance_type: Option<&InstanceTypeName>,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), OneOffError> {
         let id = Self::number()?;
         let prepared = self
             .replica
-            .read(|state| state.one_off(application, instance_type, id, tried));
+            .read(|state| state.one_off(release, instance_type, id, tried));
         self.complete(prepared)
     }
 

@@ -33,7 +33,7 @@ pub(super) async fn explain(
             .next
             .as_ref()
             .map_or_else(String::new, |next| format!(". {next}"));
-        (advice.clone(), format!("{advice}; then deploy again{rest}"))
+        (advice.clone(), format!("{advice}; then try again{rest}"))
     } else {
         return error;
     };

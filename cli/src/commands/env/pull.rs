@@ -127,6 +127,7 @@ async fn read_variables(
     let request = RunRequest {
         command: ["env", "-0"].map(str::to_owned).into(),
         instance_type,
+        release: None,
         instance: None,
         keeps_output: true,
         skips_startup: true,

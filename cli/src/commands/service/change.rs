@@ -90,12 +90,14 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
     new_application::warn_if_new(connection, name).await;
     let added = connection.change(&ADD, (), &request, &action).await?;
     if let Some(started) = &added.job {
-        return finish(connection, started, &action, false).await;
+        finish(connection, started, &action, false).await?;
+    } else {
+        connection.print(&added, |_| {
+            format!("Saved. `{service}` is created with the next deployment of `{name}`.")
+        })?;
     }
-    let retry = crate::commands::set::retry_hint(connection, name).await?;
-    connection.print(&added, |_| {
-        format!("Saved. `{service}` is created with the next deployment of `{name}`.{retry}")
-    })
+    crate::commands::set::suggest_retry(connection, name).await;
+    Ok(())
 }
 
 /// Lets an application use a service of another one.

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use common::application::keep::KeptPath;
 use common::application::{Program, ServiceSpec};
 use common::assignment::{AssignedInstance, PackageReference};
-use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId};
+use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{InstanceGoal, InstanceState};
 use common::isolation::Confinement;
+use common::protocol::Feature;
 use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 
@@ -38,20 +40,25 @@ struct ReleaseRef<'a> {
 }
 
 impl State {
-    /// An instance of the current release and a node for it, preferably one that already has the release. Nodes in
-    /// `tried` are left out.
+    /// An instance of a release and a node for it, preferably one that already has the release. Nodes in `tried` are
+    /// left out. The default is the current release, or else the newest one.
     ///
     /// # Errors
     /// If there is no release, no such type, or no node that could run it.
     pub fn one_off(
         &self,
-        application: ApplicationId,
+        (application, release): (ApplicationId, Option<VersionNumber>),
         instance_type: Option<&InstanceTypeName>,
         id: InstanceId,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let version = runnable_version(application)?;
+        let default = application.current_or_newest().map(|latest| latest.number);
+        let version = match release.or(default) {
+            Some(number) => self.enterable(application, number)?,
+            None => runnable_version(application)?,
+        };
+        let version = &self.for_command(application, version);
         self.one_off_of(
             ReleaseRef {
                 application,
@@ -64,7 +71,45 @@ impl State {
         )
     }
 
-    /// The same for the client of a service, which the current version may not use any more.
+    /// A release in which commands can run: the current one, or a built one that has never been current.
+    pub(crate) fn enterable<'a>(
+        &self,
+        application: &'a Application,
+        number: VersionNumber,
+    ) -> Result<&'a Version, Rejection> {
+        // A command would fill such a path before the files of the running instances are carried over.
+        let kept = application.current_version().map(|own| &own.spec.keep);
+        let is_new = |path: &KeptPath| kept.is_some_and(|kept| !path.is_in(kept));
+        let problem = match application.versions.get(&number) {
+            None => "does not exist",
+            Some(version) if application.current == Some(number) => return Ok(version),
+            Some(_) if !self.supports(Feature::FailedReleases) => "needs an upgraded cluster",
+            Some(version) if !version.is_untried => "has been replaced",
+            Some(version) if version.package.is_none() => "was not built",
+            Some(version) if version.spec.keep.iter().any(is_new) => "keeps new paths",
+            Some(version) => return Ok(version),
+        };
+        Err(RejectionCode::VersionState.with(format!(
+            "no command can run in release {number}, which {problem}: `pm release list {}` shows the others",
+            self.typed(application.id)
+        )))
+    }
+
+    /// A release as a command sees it. A failed release gets the variables that were set since, and today's files.
+    pub(crate) fn for_command(&self, application: &Application, version: &Version) -> Version {
+        let mut version = version.clone();
+        if version.is_untried && application.has_changed_since(&version) {
+            let settings = application.settings().clone();
+            version.settings.all.extend(settings.all);
+            version.settings.types.extend(settings.types);
+        }
+        if version.is_untried && version.directories().next().is_some() {
+            version.pin_to_data_node(Some(self.key_of(application.data_node)));
+        }
+        version
+    }
+
+    /// An instance and a node for the client of a service, which the current version may not use any more.
     ///
     /// # Errors
     /// If there is no release, or no node that could run it.

@@ -118,6 +118,7 @@ impl LogCommand for StartRun {
         let outcome = change.add_job(JobKind::Run, self.target, &[StepName::Run]);
         if let Outcome::Job { job, .. } = outcome {
             change.begin_run(job, self);
+            change.bind_files_of_run(self.target);
         }
         Ok(outcome)
     }
@@ -166,7 +167,8 @@ impl State {
     ) -> Option<AssignedBuild> {
         let run = record.run.as_ref()?;
         let spec: &InstanceTypeSpec = version.instance_type(&run.instance_type)?;
-        let (env, secrets) = version.environment_of(spec);
+        let (mut env, secrets) = self.for_command(application, version).environment_of(spec);
+        env.extend(version.commit_variable());
         let mut services = version.service_credentials();
         let command = run.command.as_ref();
         let confinement = self.confinement(application, version);
@@ -211,6 +213,16 @@ impl State {
 }
 
 impl Transition<'_> {
+    /// Makes the next release stay on the node where a command in a failed release may write files.
+    fn bind_files_of_run(&mut self, target: VersionTarget) {
+        if self.state.supports(Feature::FailedReleases)
+            && let Some(application) = self.application(target.application)
+            && let Some(version) = application.versions.get(&target.version)
+        {
+            application.has_files |= version.is_untried && version.directories().next().is_some();
+        }
+    }
+
     /// Starts the step of a job that has only one.
     pub(crate) fn start_steps(&mut self, id: JobId) {
         let now = self.now();

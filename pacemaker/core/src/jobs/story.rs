@@ -1,7 +1,7 @@
 //! The story of a job, and the commands that help after it, as the API shows them.
 
 use common::api::stories::{JobStory, NextStep};
-use common::job::{Job, JobState};
+use common::job::{Job, JobKind, JobState, StepName};
 
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
 use common::id::JobId;
-use common::plan::PlanItem;
+use common::plan::{PlanItem, PlanTopic};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,11 @@ use serde::{Deserialize, Serialize};
 const FINDINGS_MAX: usize = 16;
 /// The most that a client may set. Pacemakers of protocol version 5 apply this limit too.
 const SET_FINDINGS_MAX: usize = 8;
+
+fn step(command: String, purpose: &str) -> NextStep {
+    let purpose = purpose.to_owned();
+    NextStep { command, purpose }
+}
 
 impl State {
     /// The stored story, with what is only known now: the application's URL, and the effects of an automatic rollback.
@@ -30,15 +35,35 @@ impl State {
         if let Some((steps, url)) = story.first_steps.as_mut().zip(url) {
             *steps = steps.replace("${URL}", url.trim_end_matches('/'));
         }
+        story.findings.splice(..0, self.never_worked(&record.job));
         story
+    }
+
+    /// The warning for a job that returns to code and settings whose first page failed when they were deployed.
+    fn never_worked(&self, job: &Job) -> Option<PlanItem> {
+        let versions = &self.applications.get(&job.application)?.versions;
+        let content = |job: &Job| {
+            let version = versions.get(&job.version_number)?;
+            Some((&version.package, &version.settings, &version.overrides))
+        };
+        let number = job.version_number;
+        let is_older = versions.get(&number)?.created < job.created;
+        if !(job.kind == JobKind::Rollback || job.kind == JobKind::Promote && is_older) {
+            return None;
+        }
+        let (_, deployment) = self.jobs.range(..job.id).rfind(|(_, earlier)| {
+            (earlier.job.application, earlier.job.kind) == (job.application, JobKind::Deploy)
+                && earlier.job.parent.is_none()
+                && content(&earlier.job) == content(job)
+        })?;
+        let mut findings = deployment.story.as_ref()?.findings.iter();
+        let error = findings.find(|item| item.topic == Some(PlanTopic::Start))?;
+        let text = format!("release {number} may never have worked. When it was deployed: {error}");
+        Some(PlanItem::warning(text))
     }
 
     /// The commands that help after a job.
     pub(crate) fn next_steps(&self, job: &Job) -> Vec<NextStep> {
-        let step = |command, purpose: &str| NextStep {
-            command,
-            purpose: purpose.to_owned(),
-        };
         let application = self.applications.get(&job.application);
         let typed = self.typed(job.application);
         let Some(failure) = &job.failure else {
@@ -62,7 +87,30 @@ impl State {
             )
         });
         let why = step(format!("pm why job:{}", job.id), "explains the failure");
-        log.into_iter().chain([why]).collect()
+        let retry = self.retry_steps(job).into_iter().flatten();
+        log.into_iter().chain([why]).chain(retry).collect()
+    }
+
+    /// The commands that examine the new code of a failed job, and start it again. None for a safe update, because
+    /// they would change the data without a backup.
+    fn retry_steps(&self, job: &Job) -> Option<[NextStep; 2]> {
+        let (typed, number) = (self.typed(job.application), job.version_number);
+        let application = self.applications.get(&job.application)?;
+        let version = self.enterable(application, number).ok()?;
+        let current = application.current_version();
+        let is_new = current.is_none_or(|current| current.package != version.package);
+        let is_start = job.kind != JobKind::Run && application.serves.is_none();
+        let (mut run, mut retry) = (format!("pm run {typed}"), format!("pm restart {typed}"));
+        if current.is_some() || number.0 < application.last_version {
+            run = format!("{run} --release {number}");
+            retry = format!("pm release promote {typed} {number}");
+        }
+        if job.failure.as_ref()?.step == StepName::Register {
+            run.push_str(" --no-startup");
+        }
+        let run = step(run + " -- sh", "enters the release");
+        let retry = step(retry, "starts it again without a build");
+        (is_new && is_start && !job.is_safe_update()).then_some([run, retry])
     }
 }
 
@@ -82,6 +130,7 @@ impl Transition<'_> {
         let findings = &mut record.story.get_or_insert_default().findings;
         findings.extend(items.iter().map(|item| PlanItem {
             kind: item.kind,
+            topic: item.topic,
             ..PlanItem::notice(truncate(&item.text, MESSAGE_MAX_BYTES))
         }));
         findings.truncate(FINDINGS_MAX);

@@ -6,6 +6,7 @@
 mod deployments;
 mod differences;
 mod documents;
+mod failed_releases;
 mod first_start;
 mod generators;
 mod overrides;

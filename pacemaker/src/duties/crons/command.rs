@@ -65,7 +65,7 @@ impl Caller {
         let instance_type = Some(&call.cron.instance_type);
         let choose = |tried: &[NodeId]| {
             self.one_offs
-                .prepare(call.application, instance_type, tried)
+                .prepare((call.application, None), instance_type, tried)
         };
         let mut tried = Vec::new();
         let mut refusal = None;

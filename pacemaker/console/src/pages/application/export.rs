@@ -117,6 +117,7 @@ pub(super) fn client_request(task: &str, service: &str) -> RunRequest {
             .map(str::to_owned)
             .to_vec(),
         instance_type: None,
+        release: None,
         instance: None,
         keeps_output: true,
         skips_startup: true,

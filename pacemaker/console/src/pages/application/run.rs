@@ -46,6 +46,7 @@ pub(super) async fn start(
     let request = StartRun {
         command,
         instance_type: Some(form.instance_type),
+        release: None,
     };
     redirect_to_job(&visitor.change(&START, id, &request).await?)
 }

@@ -430,6 +430,8 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
         &[data_node],
     );
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
-    let command = world.state.one_off(application, None, InstanceId(99), &[]);
+    let command = world
+        .state
+        .one_off((application, None), None, InstanceId(99), &[]);
     assert!(command.unwrap().1.directories.is_empty());
 }
