@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::application::image::ImageSpec;
-use crate::application::keep::{AssignedKeep, UnkeptFiles};
+use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
 use crate::application::{
     HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec,
 };
@@ -474,6 +474,9 @@ pub struct Usage {
     /// The paths that would keep the SQLite databases that it has created at its start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_databases: Vec<String>,
+    /// The paths that would keep all its SQLite databases and generated keys; omitted until they have been searched for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_paths: Option<Vec<KeptPath>>,
     /// The kept paths that are still empty, each with a path of the same name that it has created at its start instead.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub misplaced: BTreeMap<String, String>,

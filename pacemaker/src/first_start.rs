@@ -14,7 +14,7 @@ use pacemaker_core::procedures::first_start::{DueVisit, Remedy, not_kept};
 use tokio::time::Instant;
 
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::http::{Api, keep_command};
+use crate::http::{Api, check_new_paths, hidden_files};
 use crate::services;
 
 /// The longest wait for new databases: enough for a node to measure a small instance twice, and report it.
@@ -58,19 +58,22 @@ impl Duty for FirstStarts {
 }
 
 async fn observe(api: &Api, job: JobId, due: &DueVisit) -> ContinueFirstStart {
-    let mut warnings = visit::check(api, job, due).await;
+    let hidden = hidden_files(api, due.application).await;
+    let mut warnings = Vec::from_iter(hidden.map(PlanItem::warning));
+    if !due.observation.skips_visit {
+        warnings.extend(visit::check(api, job, due).await);
+    }
     let mut keep = Ok(None);
     if due.keeps {
         // Keeping starts new instances, which may not have connected yet.
-        warnings.extend(unused_databases(api, due.application).await);
+        let unused = unused_databases(api, due.application).await;
+        warnings.extend(unused.into_iter().map(PlanItem::warning));
         keep = created_databases(api, due).await;
     }
-    let warnings = warnings.into_iter().map(PlanItem::warning);
+    warnings.extend(keep.as_ref().err().map(|reason| not_kept(reason)));
     ContinueFirstStart {
         job,
-        findings: warnings
-            .chain(keep.as_ref().err().map(|reason| not_kept(reason)))
-            .collect(),
+        findings: warnings,
         remedy: keep.ok().flatten().map(Remedy::Keep),
     }
 }
@@ -90,10 +93,9 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
             )
         });
         if let Some(command) = created {
-            return keep_command(api, command)
-                .await
-                .map(Some)
-                .map_err(|failure| failure.detail().to_owned());
+            let checked = check_new_paths(api, Some(id), &command.paths).await;
+            checked.map_err(|failure| failure.detail().to_owned())?;
+            return Ok(Some(command));
         }
         // A new leader must first hear from the nodes.
         if is_informed {

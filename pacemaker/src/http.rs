@@ -74,7 +74,7 @@ mod watch;
 mod why;
 mod workspaces;
 
-pub(crate) use self::keep::keep_command;
+pub(crate) use self::keep::{check_new_paths, hidden_files};
 
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use clap::Args;
 use common::api::keep::{CHANGE, KeepRequest};
 use common::api::{ApplicationView, InstanceView, VersionView};
 use common::application::keep::{self, COST_NOTICE};
-use common::id::ApplicationName;
+use common::id::{ApplicationName, InstanceId};
 use common::manifest::Notice;
 use common::size::ByteSize;
 use common::text::typed;
@@ -24,12 +24,15 @@ use crate::terminal::suggestion::typed_application;
 pub(crate) struct KeepArguments {
     /// The application.
     application: ApplicationName,
-    /// Directories and files below the application's directory, or directories and SQLite databases of its image [default: list the kept ones].
+    /// Directories and files below the application's directory, or absolute paths in its image [default: list the kept ones].
     #[arg(value_name = "PATH")]
     paths: Vec<String>,
     /// Stop keeping the paths from the next deployment on. Their data stays in the service `kept` or `image-volumes`.
-    #[arg(long, requires = "paths")]
+    #[arg(long, requires = "paths", conflicts_with = "from")]
     remove: bool,
+    /// Use this instance's version of the files that several instances have written. The others are set aside.
+    #[arg(long, value_name = "INSTANCE", requires = "paths")]
+    from: Option<InstanceId>,
 }
 
 /// Changes or lists the kept paths.
@@ -39,6 +42,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
     if !arguments.paths.is_empty() {
         let request = KeepRequest {
             are_found: false,
+            from: arguments.from,
             paths: arguments.paths.clone(),
             remove: arguments.remove,
             instead_of: Vec::new(),
@@ -79,8 +83,8 @@ async fn change(
     }
     if let Some(started) = changed.job {
         follow(connection, started.job, &action).await?;
-        if view.versions.len() > 1 || !view.gone.is_empty() {
-            connection.inform("notice: if an earlier instance wrote the same file as a later one, such as a database, its copy is in `.pm-not-carried-*`: in `/data/kept`, or in the kept directory of an image");
+        if request.from.is_some() || view.versions.len() > 1 || !view.gone.is_empty() {
+            connection.inform("notice: if several instances wrote the same file, the versions that are not used are in `.pm-not-carried-*`: in `/data/kept`, or in the kept directory of an image");
         }
     }
     Ok(())
@@ -110,7 +114,7 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
         String::new()
     };
     format!(
-        "{} has written {list}, which the next deployment or restart does not keep; `{command}` does{cost}\n",
+        "{} has written {list}, which the next deployment or restart may not keep; `{command}` does{cost}\n",
         view.name
     )
 }

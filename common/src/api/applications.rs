@@ -242,6 +242,9 @@ pub struct ProjectFacts {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Observation {
+    /// True if no page is loaded, and only the kept paths are checked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_visit: bool,
     /// True if no user has written the manifest, so that a first start may correct its port.
     pub is_concluded: bool,
     /// True if the project has templates for pages, so that it should have a first one.
@@ -255,6 +258,7 @@ pub struct Observation {
 impl Default for Observation {
     fn default() -> Self {
         Self {
+            skips_visit: false,
             is_concluded: false,
             has_pages: false,
             may_create_database: true,

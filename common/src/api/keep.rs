@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, JobStarted, Json, NoQuery};
-use crate::id::ApplicationId;
+use crate::id::{ApplicationId, InstanceId};
 use crate::rights::UserRole;
 
 /// Change the paths that an application keeps in addition to those in its manifest.
@@ -32,6 +32,9 @@ pub struct KeepRequest {
     /// True if a node has found databases at the paths, so that files of an image need no usual extension.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub are_found: bool,
+    /// The instance whose files are used. Required if several have written different versions of a file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<InstanceId>,
 }
 
 /// The result of changing the kept paths.

@@ -16,10 +16,12 @@ use serde::{Deserialize, Serialize};
 use super::FILESYSTEM;
 use super::image::absolute_path;
 use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
-use crate::id::{InstanceId, PluginName, ServiceName};
+use crate::digest::Digest;
+use crate::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
 use crate::protocol::Feature;
 use crate::secret::Hidden;
 use crate::suggestions::{PLAN, is_observed};
+use crate::time::Timestamp;
 
 /// The usual extensions of SQLite databases.
 pub const SQLITE_EXTENSIONS: [&str; 3] = [".sqlite3", ".sqlite", ".db"];
@@ -38,6 +40,14 @@ pub const EARLIER_FILES: &str = ".pm-earlier";
 /// The route of a heart that takes an application's ID and paths, and returns the bytes that it could carry over.
 pub const WRITTEN_BYTES: &str = "/v1/heart/written-bytes";
 
+/// The route of a heart that takes an application's ID and paths, and returns the [`FileVersion`]s there.
+pub const FILE_VERSIONS: &str = "/v1/heart/file-versions";
+/// The route of a heart that takes the instances of two releases, and returns the changed files that kept paths hide.
+pub const HIDDEN_FILES: &str = "/v1/heart/hidden-files";
+
+/// The ending of a stored path that is a file although its name has no extension. Older programs ignore it.
+const FILE_MARK: &str = "/.";
+
 /// Kept paths of one version. Each is a mount in every sandbox; real applications need fewer than ten.
 pub const PATHS_MAX: usize = 64;
 
@@ -50,6 +60,7 @@ pub const COST_NOTICE: &str = "all instances run on one machine, and requests wa
 /// A path below the application's directory, without `.`, `..` or a leading slash; or an absolute one in an image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema, Display, Into)]
 #[serde(into = "String")]
+#[display("{}", _0.trim_end_matches(FILE_MARK))]
 pub struct KeptPath(String);
 
 /// Why a path cannot be kept.
@@ -83,7 +94,7 @@ pub enum KeepError {
     )]
     NotInImage,
     #[error(
-        "an image keeps only directories and SQLite databases: name the one that contains `{0}`, or add a slash if this is one"
+        "no instance is known to have written a file `{0}`: run `pm keep` once it exists, or add a slash if it is a directory"
     )]
     FileInImage(String),
     #[error("volumes are stored in a directory `image-volumes`, but another service has this name")]
@@ -169,6 +180,13 @@ impl KeptPath {
         }
     }
 
+    /// The same path as a file, whatever its name is.
+    #[must_use]
+    pub fn to_file(&self) -> Self {
+        let mark = self.path().extension().map_or(FILE_MARK, |_| "");
+        Self(format!("{}{mark}", self.path().display()))
+    }
+
     /// True for a path in an image.
     #[must_use]
     pub fn is_in_image(&self) -> bool {
@@ -186,7 +204,9 @@ impl KeptPath {
     /// The feature that a cluster needs to keep it.
     #[must_use]
     pub fn feature(&self) -> Feature {
-        if !self.is_in_image() {
+        if self.0.ends_with(FILE_MARK) {
+            Feature::FoundData
+        } else if !self.is_in_image() {
             Feature::KeptPaths
         } else if self.is_directory() {
             Feature::KeptImagePaths
@@ -198,25 +218,32 @@ impl KeptPath {
     /// The path from the top of the package or image.
     #[must_use]
     pub fn relative(&self) -> &Path {
-        Path::new(self.0.trim_matches('/'))
+        Path::new(self.0.trim_end_matches(FILE_MARK).trim_matches('/'))
     }
 
     /// The path without a slash at its end.
     #[must_use]
     pub fn path(&self) -> &Path {
-        Path::new(self.0.trim_end_matches('/'))
+        Path::new(self.0.trim_end_matches(FILE_MARK).trim_end_matches('/'))
     }
 
-    /// True if it is created as a directory when nothing exists there: it ends with a slash, or has no extension.
+    /// True if it is created as a directory when nothing exists there: it ends with a slash, or has no extension
+    /// and is not known to be a file.
     #[must_use]
     pub fn is_directory(&self) -> bool {
-        self.0.ends_with('/') || self.path().extension().is_none()
+        self.0.ends_with('/') || self.path().extension().is_none() && !self.0.ends_with(FILE_MARK)
     }
 
     /// True if `other` is this path, or is below it.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.path().starts_with(self.path())
+    }
+
+    /// True if a volume at this path would hide `kept`, because that is a file of an image below it.
+    #[must_use]
+    pub fn hides(&self, kept: &Self) -> bool {
+        kept.is_in_image() && !kept.is_directory() && self.covers(kept) && !kept.covers(self)
     }
 
     /// True if one of `kept` covers this path.
@@ -236,13 +263,15 @@ impl TryFrom<String> for KeptPath {
 
 impl<'de> Deserialize<'de> for KeptPath {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
+        let stored = String::deserialize(deserializer)?;
+        let text = stored.trim_end_matches(FILE_MARK);
         let path = if text.starts_with('/') {
-            Self::found_in_image(&text)
+            Self::found_in_image(text)
         } else {
-            Self::try_from(text)
+            Self::parse(text, HOME)
         };
-        path.map_err(serde::de::Error::custom)
+        let path = path.map_err(serde::de::Error::custom)?;
+        Ok(if text == stored { path } else { path.to_file() })
     }
 }
 
@@ -416,6 +445,9 @@ pub struct AssignedKeep {
     /// The instances that wrote to these paths before they were kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub writers: Vec<InstanceId>,
+    /// The instance whose version of a file is used if several have written it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred: Option<InstanceId>,
     /// The kept directories of the previous release that become volumes, until the update has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inheritance: Option<Inheritance>,
@@ -437,4 +469,21 @@ pub struct UnkeptFiles {
     pub path: String,
     /// The size of the files in bytes.
     pub bytes: u64,
+}
+
+/// A file as one instance has written it. An SQLite database includes its log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileVersion {
+    /// The path from the top of the package or image.
+    pub path: String,
+    /// The instance's type if it runs an image, because each type gets its own volume.
+    pub owner: Option<InstanceTypeName>,
+    /// The instance, which may have been removed.
+    pub instance: InstanceId,
+    /// The size in bytes.
+    pub bytes: u64,
+    /// The time of the last write.
+    pub modified: Timestamp,
+    /// Tells different contents apart.
+    pub fingerprint: Digest,
 }

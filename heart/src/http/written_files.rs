@@ -1,38 +1,65 @@
-//! The route at which pacemakers ask how much an application has written on this node, to choose where it is kept.
+//! The routes at which pacemakers ask what an application has written on this node, and what its kept paths hide.
+
+use std::collections::BTreeSet;
+use std::io;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use common::application::keep::{KeptPath, WRITTEN_BYTES};
-use common::id::ApplicationId;
+use common::application::keep::{
+    FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath, WRITTEN_BYTES,
+};
+use common::id::{ApplicationId, InstanceId};
 
 use crate::instances::keep::recover::FileWriter;
+use crate::instances::keep::versions::{hidden_files, written_versions};
 use crate::machine::directories::Directories;
 
 pub(super) fn routes(directories: Directories) -> Router {
     Router::new()
         .route(WRITTEN_BYTES, post(measure))
+        .route(FILE_VERSIONS, post(list_versions))
+        .route(HIDDEN_FILES, post(list_hidden))
         .with_state(directories)
 }
 
+/// Only older pacemakers ask for the sum.
 async fn measure(
+    directories: State<Directories>,
+    request: Json<(ApplicationId, Vec<KeptPath>)>,
+) -> Result<Json<u64>, StatusCode> {
+    let Json(files) = list_versions(directories, request).await?;
+    let sizes = files.iter().map(|file| file.bytes);
+    Ok(Json(sizes.fold(0, u64::saturating_add)))
+}
+
+async fn list_versions(
     State(directories): State<Directories>,
     Json((application, paths)): Json<(ApplicationId, Vec<KeptPath>)>,
-) -> Result<Json<u64>, StatusCode> {
-    let measured = host::blocking(move || {
-        let mut bytes = 0_u64;
-        for writer in FileWriter::list(&directories, application, &[])? {
-            for (_, metadata) in paths.iter().flat_map(|path| writer.changes_at(path)) {
-                if metadata.is_file() {
-                    bytes = bytes.saturating_add(metadata.len());
-                }
-            }
+) -> Result<Json<Vec<FileVersion>>, StatusCode> {
+    let listed = host::blocking(move || {
+        let mut all = Vec::new();
+        for writer in &FileWriter::list(&directories, application, &[])? {
+            all.extend(paths.iter().flat_map(|path| written_versions(writer, path)));
         }
-        Ok(Json(bytes))
+        Ok(Json(all))
     });
-    measured.await.map_err(|error| {
-        tracing::warn!(%application, %error, "could not measure the files that instances have written");
-        StatusCode::SERVICE_UNAVAILABLE
-    })
+    listed.await.map_err(|error| unavailable(&error))
+}
+
+async fn list_hidden(
+    State(directories): State<Directories>,
+    Json(releases): Json<[Vec<InstanceId>; 2]>,
+) -> Result<Json<BTreeSet<String>>, StatusCode> {
+    let directory = |id| directories.instance(id);
+    let [old, new] = releases.map(|ids| Vec::from_iter(ids.into_iter().map(directory)));
+    let list = move || Ok(new.iter().flat_map(|own| hidden_files(&old, own)).collect());
+    let listed = host::blocking(list).await;
+    listed.map(Json).map_err(|error| unavailable(&error))
+}
+
+fn unavailable(error: &io::Error) -> StatusCode {
+    tracing::warn!(%error, "could not examine the files of instances");
+    StatusCode::SERVICE_UNAVAILABLE
 }

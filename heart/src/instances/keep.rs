@@ -7,13 +7,17 @@
 //! the instance saw, and no link can lead it to files of the node. `sandbox/kept.rs` then mounts the directories.
 //!
 //! `retained` holds the files of removed instances. `recover` prepares those of earlier instances for that command, and
-//! fills the new volumes of images.
+//! fills the new volumes of images. `versions` compares the files of instances and of releases.
 
 mod databases;
 pub(crate) mod record;
 pub(crate) mod recover;
 pub(crate) mod retained;
+pub(crate) mod versions;
 mod written;
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +30,8 @@ use parking_lot::Mutex;
 use crate::failure::failure;
 
 pub(crate) use databases::{
-    check_no_lost_database, check_no_new_database, has_file_without_extension, misplaced_paths,
-    new_databases,
+    check_no_lost_database, check_no_new_database, data_paths, has_file_without_extension,
+    misplaced_paths, new_databases,
 };
 pub(crate) use record::{has_stale_mounts, record_volumes, save_replaced, save_replaced_of_all};
 pub(crate) use written::unkept_files;

@@ -118,18 +118,18 @@ async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> R
         .await?;
     pm(&dev, "deploy acme/site:1").await?;
     run_inside(&dev, "site", "echo stored > /srv/note; echo x > /etc/own").await?;
-    eventually("the status names the directory", || async {
+    eventually("the status names the file", || async {
         let status = pm(&dev, "status site").await.ok()?;
-        status.contains("`pm keep site /srv`").then_some(())
+        status.contains("`pm keep site /srv/note`").then_some(())
     })
     .await?;
 
     let restarted = dev.pm(&["restart", "site"]).await?.success()?.stderr;
     dev.pm(&["keep", "site", "/srv/a.txt"]).await?.failure()?;
-    pm(&dev, "keep site /srv").await?;
+    pm(&dev, "keep site /srv/note").await?;
 
     assert!(
-        restarted.contains("`pm keep site /srv` keeps these files"),
+        restarted.contains("`pm keep site /srv/note` keeps these files"),
         "{restarted}"
     );
     let note = dev.get(&DevProcess::host("site"), "/note").await?;

@@ -105,11 +105,19 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     assert_eq!(counts(&dev, "/").await?, "0 0 0");
     pm("env set notes COLOR=blue").await?;
 
-    pm("keep notes db.sqlite3 notes.txt uploads").await?;
+    let refused = dev
+        .pm(&["keep", "notes", "db.sqlite3"])
+        .await?
+        .failure()?
+        .stderr;
+    pm("keep notes db.sqlite3 notes.txt uploads --from 1").await?;
 
-    assert_eq!(counts(&dev, "/").await?, "0 1 1");
-    let swap = "cp /data/kept/.pm-not-carried-*/instances/1/db.sqlite3 /data/kept; rm uploads/1";
-    dev.pm(&["run", "notes", "--", "sh", "-ec", swap])
+    for text in ["instance 1 (", "instance 2 (", "--from"] {
+        assert!(refused.contains(text), "{refused}");
+    }
+    assert_eq!(counts(&dev, "/").await?, "1 1 1");
+    let check = "test -s /data/kept/.pm-not-carried-*/instances/2/db.sqlite3; rm uploads/1";
+    dev.pm(&["run", "notes", "--", "sh", "-ec", check])
         .await?
         .success()?;
     pm("restart notes").await?;

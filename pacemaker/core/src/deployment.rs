@@ -188,7 +188,6 @@ impl State {
         draft.add_services();
         draft.choose_tools()?;
         draft.fit_to_cluster();
-        draft.keep_missed_databases();
         draft.keep_paths(&paths)?;
         Ok(draft.finish()?)
     }

@@ -1,4 +1,4 @@
-//! Kept paths: the endpoint of `pm keep`.
+//! Kept paths: the endpoint of `pm keep`, and the questions to hearts about written and hidden files.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,24 +7,30 @@ use std::time::Duration;
 use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
 use common::application::HOME;
-use common::application::keep::{self, KeepError, KeptPath};
+use common::application::keep::{self, FileVersion, KeepError, KeptPath};
 use common::id::{ApplicationId, NodeId};
 use common::manifest::Notice;
-use common::node::Node;
 use common::protocol::Feature;
+use common::size::ByteSize;
 use futures_util::future::join_all;
 use http::Method;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use pacemaker_core::command::{Command, KeepPaths, Outcome};
 use pacemaker_core::records::applications::Application;
 
 use crate::http::Api;
+use crate::http::compatibility::is_from_older_pm;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
 /// Enough for a heart to list some hundred thousand files, and shorter than clients wait.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The most files that a message names.
+const NAMED_MAX: usize = 5;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&CHANGE, change)]
@@ -34,52 +40,18 @@ async fn change(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, KeepRequest>,
 ) -> ApiResult<KeepChanged> {
-    let parsed = api.read(|state| {
-        let application = state.applications().get(&call.path);
-        let spec = application
-            .and_then(Application::current_or_newest)
-            .map(|one| &one.spec);
-        let added = application.map_or_else(Vec::new, |one| one.keep.clone());
-        let parse = |text: &String| {
-            // The path may be from before the application changed to or from an image.
-            let known = added
-                .iter()
-                .find(|one| call.body.remove && one.path() == Path::new(text));
-            let is_found = call.body.are_found && text.starts_with('/');
-            known
-                .cloned()
-                .or_else(|| is_found.then(|| KeptPath::found_in_image(text).ok())?)
-                .map_or_else(
-                    || {
-                        spec.map_or_else(
-                            || KeptPath::parse(text, HOME),
-                            |spec| spec.parse_kept_path(text),
-                        )
-                    },
-                    Ok,
-                )
-        };
-        let parse_all = |texts: &[String]| {
-            texts
-                .iter()
-                .map(parse)
-                .collect::<Result<Vec<KeptPath>, _>>()
-        };
-        Ok((
-            parse_all(&call.body.paths)?,
-            parse_all(&call.body.instead_of)?,
-        ))
-    });
-    let (paths, instead_of) = parsed.map_err(|error: KeepError| refusal(&error.to_string()))?;
+    let (id, request) = (call.path, &call.body);
     let mut command = KeepPaths {
-        application: call.path,
-        paths,
-        remove: call.body.remove,
+        application: id,
+        paths: parse(&api, id, &request.paths)?,
+        remove: request.remove,
         node: None,
-        instead_of,
+        instead_of: parse(&api, id, &request.instead_of)?,
+        from: request.from,
     };
     if !command.remove {
-        command = keep_command(&api, command).await?;
+        command.node = examine_files(&api, &call, &mut command.paths).await?;
+        check_new_paths(&api, Some(id), &command.paths).await?;
     }
     let outcome = api
         .propose(call.key.once(Command::KeepPaths(command)))
@@ -94,17 +66,109 @@ async fn change(
     })
 }
 
-/// Checks that the hearts can keep the new paths of a command, and gives it the node that has their files.
-pub(crate) async fn keep_command(api: &Api, command: KeepPaths) -> ApiResult<KeepPaths> {
-    let in_images = command.paths.iter().filter(|path| path.is_in_image());
-    if let Some(feature) = Feature::newest(in_images.map(|path| Some(path.feature()))) {
-        // Older hearts would create the volume without what the instances have written.
-        let reports = api.reports().await?;
-        api.read(|state| state.check_hearts_keep(&reports, feature, None))?;
+fn parse(api: &Api, id: ApplicationId, texts: &[String]) -> ApiResult<Vec<KeptPath>> {
+    api.read(|state| {
+        let application = state.applications().get(&id);
+        let version = application.and_then(Application::current_or_newest);
+        let paths = texts.iter().map(|text| {
+            // The path may be from before the application changed to or from an image.
+            let mut added = application.into_iter().flat_map(|own| &own.keep);
+            let known = added.find(|known| known.path() == Path::new(text));
+            match (known, version.map(|own| own.spec.parse_kept_path(text))) {
+                (Some(known), Some(Err(_)) | None) => Ok(known.clone()),
+                (_, Some(Err(KeepError::FileInImage(_)))) => KeptPath::found_in_image(text),
+                (_, parsed) => parsed.unwrap_or_else(|| KeptPath::parse(text, HOME)),
+            }
+        });
+        let paths: Result<_, _> = paths.collect();
+        paths.map_err(|error| refusal(&error.to_string()))
+    })
+}
+
+/// Marks the paths that are files, and refuses to choose among the versions of a file. Returns the node of the chosen
+/// instance, or else the node with the most bytes. Nodes with running instances come first: their files are newer.
+async fn examine_files(
+    api: &Api,
+    call: &Call<ApplicationId, NoQuery, KeepRequest>,
+    paths: &mut [KeptPath],
+) -> ApiResult<Option<NodeId>> {
+    let (nodes, running, kept) = api.read(|state| {
+        let application = super::definitions::find(state, call.path)?.0;
+        let mut nodes = Vec::from_iter(state.nodes().iter().map(|node| node.id));
+        nodes.retain(|node| !application.has_files || application.data_node == Some(*node));
+        nodes.retain(|node| !state.is_silent(*node));
+        let kept = state.definition_of(application).kept_paths().to_vec();
+        ApiResult::Ok((nodes, state.nodes_of_writers(application), kept))
+    })?;
+    let new = Vec::from_iter(paths.iter().filter(|path| !path.is_in(&kept)));
+    let (route, body) = (keep::FILE_VERSIONS, json!([call.path, new]));
+    let answers = join_all(nodes.iter().map(|node| ask(api, *node, route, &body))).await;
+    let (mut versions, mut best) = (Vec::new(), None);
+    let is_chosen = |file: &FileVersion| Some(file.instance) == call.body.from;
+    for (node, answer) in nodes.into_iter().zip(answers) {
+        // A running instance may have files although its node does not say so.
+        let (is_running, is_unknown) = (running.contains(&node), answer.is_none());
+        let files: Vec<FileVersion> = answer.unwrap_or_default();
+        let bytes: u128 = files.iter().map(|file| u128::from(file.bytes)).sum();
+        let rank = (files.iter().any(is_chosen), is_running, is_unknown, bytes);
+        if !files.is_empty() || is_running && is_unknown {
+            best = best.max(Some((rank, (!is_unknown).then_some(node))));
+        }
+        versions.extend(files);
     }
-    let node = node_with_files(api, command.application, &command.paths).await;
-    check_new_paths(api, Some(command.application), &[]).await?;
-    Ok(KeepPaths { node, ..command })
+    let is_upgraded = api.read(|state| state.supports(Feature::FoundData));
+    for path in paths {
+        let is_written = versions.iter().any(|file| path.relative() == &file.path);
+        let is_known = path.is_directory() || path.is_database() || call.body.are_found;
+        if is_written && (is_upgraded || path.is_in_image()) || kept.contains(&path.to_file()) {
+            *path = path.to_file();
+        } else if path.is_in_image() && !is_known && !path.is_in(&kept) {
+            let error = KeepError::FileInImage(path.to_string());
+            return Err(refusal(&error.to_string()));
+        }
+    }
+    let can_choose = is_upgraded && !is_from_older_pm(&call.headers, Feature::FoundData);
+    match (call.body.from, describe_conflicts(&mut versions)) {
+        (Some(from), _) if !versions.iter().any(is_chosen) => Err(refusal(&format!(
+            "no files of instance {from} were found there. If the path is already kept, other versions are in `.pm-not-carried-*`"
+        ))),
+        (None, conflicts) if can_choose && !conflicts.is_empty() => Err(refusal(&format!(
+            "{conflicts}. Choose a version with `--from INSTANCE`; the others are set aside, not deleted"
+        ))),
+        _ if api.read(|state| state.supports(Feature::KeptPathNode)) => {
+            Ok(best.and_then(|(_, node)| node))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Lists the versions of the first files whose contents differ; empty if there are none.
+fn describe_conflicts(versions: &mut [FileVersion]) -> String {
+    versions.sort_by_cached_key(|file| (file.path.clone(), file.owner.clone(), file.instance));
+    let files = versions.chunk_by(|a, b| (&a.path, &a.owner) == (&b.path, &b.owner));
+    let files = files.filter(|all| all.iter().any(|own| own.fingerprint != all[0].fingerprint));
+    let texts = files.take(NAMED_MAX).map(|all| {
+        let each = Vec::from_iter(all.iter().map(|file| {
+            let (size, time) = (ByteSize(file.bytes), file.modified);
+            format!("instance {} ({size}, written {time})", file.instance)
+        }));
+        format!("`{}` differs in {}", all[0].path, each.join(" and "))
+    });
+    host::printable(&Vec::from_iter(texts).join("; "))
+}
+
+/// The warning about files that the current release has changed, but that kept paths hide.
+pub(crate) async fn hidden_files(api: &Api, id: ApplicationId) -> Option<String> {
+    let (node, body) = api.read(|state| {
+        let application = state.applications().get(&id)?;
+        let releases = [application.previous?, application.current?];
+        let instances = releases.map(|number| Some(&application.versions.get(&number)?.instances));
+        Some((application.data_node?, json!(instances)))
+    })?;
+    let mut files: Vec<String> = ask(api, node, keep::HIDDEN_FILES, &body).await?;
+    files.truncate(NAMED_MAX);
+    let names = host::printable(&files.join("`, `"));
+    (!files.is_empty()).then(|| format!("this release changes files that a kept path hides, such as `{names}`, so the application does not see the changes: keep only the paths with data (see `pm keep --help`)"))
 }
 
 fn notice(message: String) -> Notice {
@@ -115,48 +179,11 @@ fn notice(message: String) -> Notice {
     }
 }
 
-/// The node with the most bytes at these paths, if there is a choice. Those of running instances come first, because
-/// their files are newer.
-async fn node_with_files(api: &Api, id: ApplicationId, paths: &[KeptPath]) -> Option<NodeId> {
-    let (nodes, running) = api.read(|state| {
-        let application = state.applications().get(&id)?;
-        let mut nodes = state.nodes();
-        let instances = application
-            .current_version()
-            .into_iter()
-            .flat_map(|one| &one.instances);
-        let running: Vec<_> = instances
-            .filter_map(|id| Some(state.instances().get(id)?.node))
-            .collect();
-        nodes.retain(|node| running.contains(&node.id) || !state.is_silent(node.id));
-        let has_choice = nodes.len() > 1 && !application.has_files;
-        (has_choice && state.supports(Feature::KeptPathNode)).then_some((nodes, running))
-    })?;
-    let sizes = join_all(nodes.iter().map(|node| written_bytes(api, node, id, paths))).await;
-    let mut best: Option<(bool, u64, NodeId)> = None;
-    for (node, bytes) in nodes.iter().zip(sizes) {
-        let is_running = running.contains(&node.id);
-        match bytes {
-            None if is_running => return None,
-            None | Some(0) => {}
-            Some(bytes) => best = best.max(Some((is_running, bytes, node.id))),
-        }
-    }
-    best.map(|(_, _, node)| node)
-}
-
 /// Asks a node; none if it does not answer, is too old, or has no heart.
-async fn written_bytes(
-    api: &Api,
-    node: &Node,
-    id: ApplicationId,
-    paths: &[KeptPath],
-) -> Option<u64> {
-    let request = api
-        .nodes
-        .request(node, Method::POST, keep::WRITTEN_BYTES)
-        .ok()?;
-    let request = request.json(&(id, paths)).timeout(MEASURE_TIMEOUT);
+async fn ask<T: DeserializeOwned>(api: &Api, node: NodeId, route: &str, body: &Value) -> Option<T> {
+    let node = api.read(|state| state.node(node).cloned())?;
+    let request = api.nodes.request(&node, Method::POST, route).ok()?;
+    let request = request.json(body).timeout(MEASURE_TIMEOUT);
     request.send().await.ok()?.json().await.ok()
 }
 
@@ -169,7 +196,7 @@ fn refusal(reason: &str) -> Failure {
 }
 
 /// Refuses to begin keeping paths on a heart that would ignore them, or that has no space for their files.
-pub(super) async fn check_new_paths(
+pub(crate) async fn check_new_paths(
     api: &Api,
     id: Option<ApplicationId>,
     paths: &[KeptPath],
@@ -183,17 +210,7 @@ pub(super) async fn check_new_paths(
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    let paths = api.read(|state| {
-        Some(
-            state
-                .applications()
-                .get(&id)?
-                .current_version()?
-                .spec
-                .keep
-                .clone(),
-        )
-    });
+    let paths = api.read(|state| Some(state.deployed(id)?.suggested_keep));
     if let Some(paths) = paths.filter(|paths| !paths.is_empty()) {
         let reports = api.reports().await?;
         api.read(|state| state.check_hearts_keep_paths(&reports, &paths, Some(node)))?;

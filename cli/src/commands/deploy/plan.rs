@@ -69,6 +69,11 @@ impl Plan {
             }));
         }
         let mut observation = observation_of(deployment, &manifest);
+        let has_kept_paths = before.as_ref().is_some_and(|view| !view.keep.is_empty());
+        // The cluster observes a planned manifest anyway. Any other is only checked for hidden files.
+        if observation.is_none() && has_kept_paths && !manifest.checked.spec.has_current_plan() {
+            observation.get_or_insert_default().skips_visit = true;
+        }
         if observation.is_some() && !connection.supports(Feature::FirstStarts, &action).await? {
             observation = None;
             let is_first = before
@@ -169,6 +174,7 @@ fn observation_of(deployment: &Deployment, manifest: &Manifest) -> Option<Observ
         return deployment.label.is_some().then(Observation::default);
     }
     Some(Observation {
+        skips_visit: false,
         is_concluded: true,
         has_pages: needs.has_pages,
         may_create_database: needs.may_create_database || needs.hides_its_files,

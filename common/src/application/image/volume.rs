@@ -70,7 +70,8 @@ impl Volume {
     #[must_use]
     pub fn kept_path(&self) -> Option<KeptPath> {
         let ending = if self.is_file { "" } else { "/" };
-        KeptPath::found_in_image(&format!("{}{ending}", self.path)).ok()
+        let path = KeptPath::found_in_image(&format!("{}{ending}", self.path)).ok()?;
+        Some(if self.is_file { path.to_file() } else { path })
     }
 
     /// True if it has the name of this kept directory.

@@ -134,6 +134,7 @@ impl Shared {
         Ok(volumes::NewVolume {
             volume: volume.clone(),
             writers,
+            preferred: carry_over.and_then(|keep| keep.preferred),
             inherited: self.inherited(process, volume),
         })
     }
@@ -181,7 +182,7 @@ impl Shared {
         };
         if let Some(file) = all.iter().find(is_hidden) {
             let text = format!(
-                "another volume would hide the kept database {}: remove that volume",
+                "another volume would hide the kept file {}: remove that volume",
                 file.path
             );
             return Err(failure(FailureCode::Disk, text));

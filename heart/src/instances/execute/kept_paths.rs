@@ -83,7 +83,9 @@ impl KeepSetup<'_> {
                 self.unless_cancelled(runs::wait(&process.shim)).await?;
             }
             let step = if done.is_empty() { "first" } else { "collect" };
-            self.step(step, &writer, &paths).await?;
+            // With a preferred instance, the recovery copies the files, because it sets the other versions aside.
+            let collected = self.keep.preferred.map_or(&paths[..], |_| &[]);
+            self.step(step, &writer, collected).await?;
             done.push((writer, paths));
         }
         let recovery = self.stage_earlier_files().await?;
@@ -115,6 +117,7 @@ impl KeepSetup<'_> {
         blocking(move || {
             let writers = FileWriter::list(&directories, application, &keep.writers)?;
             let mut recovery = Recovery::begin(&store, user)?;
+            recovery.preferred = keep.preferred;
             for path in &keep.paths {
                 if path.is_in(&keep.carried) || store.join(path.path()).symlink_metadata().is_err()
                 {

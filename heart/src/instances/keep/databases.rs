@@ -1,8 +1,8 @@
-//! Finds the SQLite databases that a process has written where they do not persist, and the kept paths that it does
-//! not use.
+//! Finds the SQLite databases and keys that a process has written where they do not persist, and the kept paths that
+//! it does not use.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{File, Metadata};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::slice;
@@ -11,13 +11,14 @@ use std::time::SystemTime;
 use common::application::keep::{KeptPath, PATHS_MAX, SQLITE_EXTENSIONS};
 use common::assignment::Subject;
 use common::instance::{Failure, FailureCode};
+use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use rustix::fs::OFlags;
 
 use super::record::KeepRecord;
 use super::written::{
-    ENTRIES_MAX, REPORTED_MAX, is_disposable, is_new, is_one_of, kept_path, list_entries,
-    path_to_keep, start_of, written_since,
+    ENTRIES_MAX, REPORTED_MAX, has_only_data, is_disposable, is_new, is_one_of, kept_path,
+    list_entries, start_of, strip_sidecar_suffix, written_since,
 };
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
@@ -29,8 +30,12 @@ const SQLITE: &[u8; 16] = b"SQLite format 3\0";
 /// The most new databases that are reported: half of the paths that can be kept. Rails has four.
 const DATABASES_MAX: usize = PATHS_MAX / 2;
 
-/// The levels of empty directories that an image may have prepared next to its database.
-const EMPTY_DEPTH_MAX: u32 = 3;
+/// The largest file that counts as a key. An RSA key with its certificates has half of this.
+const KEY_MAX_BYTES: u64 = 16 << 10;
+/// The words that mark the name of a key, also in the plural.
+const KEY_WORDS: [&str; 7] = ["key", "secret", "privkey", "private", "salt", "jwt", "rsa"];
+/// The extensions that a key may have, besides these words. Uploads such as `key.png` have others.
+const KEY_FORMATS: [&str; 8] = ["txt", "pem", "pub", "json", "xml", "bin", "dat", "py"];
 
 /// The kept paths that are still empty, each with a path of the same name that a running instance has created. Blocks.
 pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, String> {
@@ -39,23 +44,16 @@ pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, Str
     if empty.is_empty() {
         return BTreeMap::new();
     }
-    let mut created = list_entries(directory, ENTRIES_MAX, |path| is_searched(directory, path));
+    let mut created = searched_entries(directory);
     // The directories above a kept path are created for its mount.
-    created.retain(|(path, _)| {
-        record
-            .paths
-            .iter()
-            .all(|kept| !kept.relative().starts_with(path))
-    });
+    let kept = || record.paths.iter().map(KeptPath::relative);
+    created.retain(|(path, _)| kept().all(|kept| !kept.starts_with(path)));
     let pairs = empty.into_iter().filter_map(|kept| {
         let (path, _) = created.iter().find(|(path, metadata)| {
             path.file_name() == kept.path().file_name()
                 && metadata.is_dir() == kept.is_directory()
                 && is_new(directory, path)
-                && !(kept.is_directory()
-                    && path
-                        .ancestors()
-                        .any(|parent| is_disposable(directory, parent)))
+                && !(kept.is_directory() && is_temporary(path))
         })?;
         let actual = if kept.is_directory() {
             kept_path(directory, path)?.into()
@@ -71,6 +69,24 @@ pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, Str
 pub(crate) fn new_databases(directory: &WorkDirectory) -> Vec<String> {
     let files = created_since(directory, start_of(directory));
     paths_for(directory, &files)
+}
+
+/// The paths that would keep the keys that an instance has created, and the databases that it has created or changed.
+/// Blocks.
+pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
+    let start = start_of(directory);
+    let entries = searched_entries(directory);
+    let files = entries.into_iter().filter_map(|(path, metadata)| {
+        // A reader also writes to the shared memory, and creates an empty log.
+        let is_changed = metadata.modified().is_ok_and(|time| time > start)
+            && metadata.len() > 0
+            && !path.to_string_lossy().ends_with("-shm");
+        let file = strip_sidecar_suffix(&path);
+        let is_new = is_new(directory, &file);
+        let is_database = (is_new || is_changed) && is_database(directory, &file, &metadata);
+        (is_database || is_new && is_key(&path, &metadata)).then_some(file)
+    });
+    covering_paths(directory, &Vec::from_iter(files))
 }
 
 /// Fails if release commands have created a database that would be deleted with their directory. Blocks.
@@ -110,15 +126,7 @@ pub(crate) fn check_no_lost_database(
 }
 
 fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> Failure {
-    let to_keep = if directory.has_image() {
-        let own = paths_for(directory, &[path.to_owned()]).pop();
-        own.map_or_else(
-            || Path::new("/").join(path_to_keep(directory, path)),
-            PathBuf::from,
-        )
-    } else {
-        path.to_owned()
-    };
+    let to_keep = covering_paths(directory, &[path.to_owned()]).pop();
     let path = path.to_string_lossy();
     let application = match subject.workspace_stub.as_str() {
         DEFAULT_WORKSPACE => subject.application.to_string(),
@@ -126,40 +134,51 @@ fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> F
     };
     let text = format!(
         "they wrote to the SQLite database `{path}`, which no instance would see. Keep it with `pm keep {application} {}` or `keep` in the manifest, or use a database service, and deploy again. If it is not needed, let the last command delete it",
-        common::launch::quoted(&to_keep.to_string_lossy())
+        common::launch::quoted(&to_keep.map_or_else(|| path.to_string(), |kept| kept.to_string()))
     );
     failure(FailureCode::ReleaseFailed, text)
 }
 
-/// True for a directory that may have a new database. Some frameworks have theirs in the project's `tmp`.
-fn is_searched(directory: &WorkDirectory, path: &Path) -> bool {
-    let is_own_temporary = is_one_of(path.file_name(), &["tmp", "temp"])
-        && !(directory.has_image() && is_one_of(Some(path.as_os_str()), &["tmp", "var/tmp"]));
-    is_own_temporary || !is_disposable(directory, path)
+/// The entries that may be databases or keys. Some images have theirs next to their configuration.
+fn searched_entries(directory: &WorkDirectory) -> Vec<(PathBuf, Metadata)> {
+    let enters = |path: &Path| path == "etc" || !is_disposable(directory, path);
+    list_entries(directory, ENTRIES_MAX, enters)
 }
 
-/// The databases that were created after a time, except for caches. SQLite leaves a file empty until its first table.
+fn is_temporary(path: &Path) -> bool {
+    path.iter().any(|name| name == "tmp" || name == "temp")
+}
+
+fn is_key(path: &Path, metadata: &Metadata) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut words = name.split(['.', '_', '-']);
+    let is_word = |word: &str| is_one_of(Some(word.trim_end_matches('s').as_ref()), &KEY_WORDS);
+    let format = path.extension();
+    metadata.is_file()
+        && (1..=KEY_MAX_BYTES).contains(&metadata.len())
+        && (words.any(is_word) || name.to_ascii_lowercase().contains("secretkey"))
+        && (format.is_none() || is_one_of(format, &KEY_WORDS) || is_one_of(format, &KEY_FORMATS))
+}
+
+/// True for a database that is not a cache. SQLite leaves a file empty until its first table.
+fn is_database(directory: &WorkDirectory, path: &Path, metadata: &Metadata) -> bool {
+    let name = path.file_name().unwrap_or_default();
+    let name = name.to_string_lossy().to_ascii_lowercase();
+    let is_named = SQLITE_EXTENSIONS.iter().any(|end| name.ends_with(end));
+    metadata.is_file()
+        && !name.contains("cache")
+        && (is_named && metadata.len() == 0 || has_header(directory, path))
+}
+
+/// The databases that were created after a time.
 fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
-    let entries = list_entries(directory, ENTRIES_MAX, |path| is_searched(directory, path));
+    let entries = searched_entries(directory);
     let databases = entries.into_iter().filter(|(path, metadata)| {
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .to_ascii_lowercase();
-        let is_named = SQLITE_EXTENSIONS
-            .iter()
-            .any(|ending| name.ends_with(ending));
-        metadata.is_file()
-            && metadata.modified().is_ok_and(|time| time > since)
-            && !name.contains("cache")
+        metadata.modified().is_ok_and(|time| time > since)
             && is_new(directory, path)
-            && (is_named && metadata.len() == 0 || has_header(directory, path))
+            && is_database(directory, path, metadata)
     });
-    databases
-        .map(|(path, _)| path)
-        .take(DATABASES_MAX)
-        .collect()
+    databases.map(|(path, _)| path).collect()
 }
 
 fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
@@ -169,44 +188,28 @@ fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
     read.is_ok() && header == *SQLITE
 }
 
-/// The paths that keep these files. In an image, that is their directory, unless it has files, which may be code.
+/// The [`covering_paths`] as plain text, without the files of an image that would be read as directories.
 fn paths_for(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<String> {
-    let paths = files.iter().filter_map(|file| {
-        if !directory.has_image() {
-            let path = if file.extension().is_some() {
-                file.clone()
-            } else {
-                path_to_keep(directory, file)
-            };
-            return kept_path(directory, &path);
-        }
-        let parent = file.parent()?;
-        if has_files(directory, parent, EMPTY_DEPTH_MAX) {
-            let path = KeptPath::found_in_image(&format!("/{}", file.display()));
-            path.ok().filter(|path| !path.is_directory())
-        } else {
-            let created = parent
-                .ancestors()
-                .take_while(|path| is_new(directory, path));
-            kept_path(directory, created.last().unwrap_or(parent))
-        }
-    });
-    let paths = paths.map(String::from);
-    let mut paths: Vec<String> = paths.collect();
-    paths.sort();
-    paths.dedup();
-    paths
+    let mut paths = covering_paths(directory, files);
+    paths.retain(|path| !path.is_in_image() || path.feature() != Feature::FoundData);
+    paths.iter().map(KeptPath::to_string).collect()
 }
 
-/// True unless the image lacks a directory, or has only empty directories and placeholders in it.
-fn has_files(directory: &WorkDirectory, path: &Path, depth: u32) -> bool {
-    let entries = fs::read_dir(directory.tree_or_code().join(path));
-    entries.into_iter().flatten().flatten().any(|entry| {
-        let path = path.join(entry.file_name());
-        match entry.file_type() {
-            _ if is_new(directory, &path) => false,
-            Ok(kind) if kind.is_dir() && depth > 0 => has_files(directory, &path, depth - 1),
-            Ok(_) | Err(_) => !is_one_of(path.file_name(), &[".gitkeep", ".keep", ".gitignore"]),
+/// The paths that keep these files. A directory is kept if it has only data, so that it covers later databases too.
+fn covering_paths(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<KeptPath> {
+    let mut paths = BTreeSet::<&Path>::new();
+    for file in files {
+        if paths.len() < DATABASES_MAX && !file.ancestors().any(|path| paths.contains(path)) {
+            // The neighbors of a database in a project's `tmp`, such as PID files, must not persist.
+            let is_alone =
+                !directory.has_image() && is_temporary(file) && file.extension().is_some();
+            let parents = file.ancestors().skip(1).take_while(|path| {
+                let is_own = file.parent() == Some(path) || is_new(directory, path);
+                is_own && !is_alone && has_only_data(directory, path)
+            });
+            paths.insert(parents.last().unwrap_or(file));
         }
-    })
+    }
+    let paths = paths.iter().filter_map(|path| kept_path(directory, path));
+    paths.collect()
 }

@@ -36,7 +36,7 @@ pub(crate) struct KeepRecord {
     /// The paths whose files are in the store.
     pub(crate) paths: Vec<KeptPath>,
     /// The directory that stores them.
-    store: PathBuf,
+    pub(super) store: PathBuf,
     /// The paths that were made links, each with the state of the files that were last saved from there.
     links: BTreeMap<KeptPath, Vec<Stamp>>,
     /// The paths that are directories, each with its inode in the store.
@@ -70,16 +70,19 @@ impl KeepRecord {
         host::write_private(&directory.keep_record(), &serde_json::to_vec(self)?)
     }
 
+    /// The place of a kept path in the store.
+    pub(super) fn stored_path<'a>(&'a self, path: &'a KeptPath) -> &'a Path {
+        let volume = self.volumes.get(path);
+        volume.map_or_else(|| path.path(), PathBuf::as_path)
+    }
+
     /// The paths for which the store has no file, or an empty directory. Blocks.
     pub(super) fn empty_paths(&self) -> Vec<&KeptPath> {
         let Ok(store) = File::open(&self.store) else {
             return Vec::new();
         };
         let is_empty = |path: &&KeptPath| {
-            let stored = self
-                .volumes
-                .get(path)
-                .map_or_else(|| path.path(), PathBuf::as_path);
+            let stored = self.stored_path(path);
             match open_below(&store, stored, OFlags::PATH | OFlags::DIRECTORY) {
                 Ok(opened) => fs::read_dir(descriptor_path(&opened))
                     .is_ok_and(|mut entries| entries.next().is_none()),
@@ -212,14 +215,10 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
     }
     let (written, store) = (File::open(directory.written())?, File::open(&record.store)?);
     let mut has_saved = false;
-    for (path, saved) in &mut record.links {
-        let files = replacements(&written, path)?;
-        let stamps = stamps(&files)?;
-        let path = record
-            .volumes
-            .get(path)
-            .map_or_else(|| path.path(), PathBuf::as_path);
-        if files.is_empty() || stamps == *saved || inode_of_directory(&store, path).is_some() {
+    for (kept, saved) in record.links.clone() {
+        let files = replacements(&written, &kept)?;
+        let (stamps, path) = (stamps(&files)?, record.stored_path(&kept));
+        if files.is_empty() || stamps == saved || inode_of_directory(&store, path).is_some() {
             continue;
         }
         let parent = Path::new(".").join(path.parent().unwrap_or(path));
@@ -232,7 +231,8 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
             replace(&parent, path.file_name().unwrap_or_default(), file)?;
         }
         parent.sync_all()?;
-        (*saved, has_saved) = (stamps, true);
+        record.links.insert(kept, stamps);
+        has_saved = true;
     }
     if has_saved {
         record.write(directory)?;
@@ -265,7 +265,7 @@ fn stamps(files: &[(PathBuf, Option<File>)]) -> io::Result<Vec<Stamp>> {
 }
 
 /// Opens a file of the instance; none if something else is there, such as the link.
-fn regular_file(written: &File, path: &Path) -> io::Result<Option<File>> {
+pub(super) fn regular_file(written: &File, path: &Path) -> io::Result<Option<File>> {
     // Opening a device or a pipe could block, so only its name is opened first.
     let found = match open_below(written, path, OFlags::PATH | OFlags::NOFOLLOW) {
         Ok(found) => found,

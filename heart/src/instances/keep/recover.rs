@@ -1,7 +1,8 @@
 //! Merges what the instances of an application wrote to a path before it was kept, including removed instances.
 //!
-//! If several wrote the same file, the latest one's is used, and the others are set aside. The heart does this outside
-//! of a sandbox, so it follows no link, and writes only to a directory that no application can enter.
+//! If several wrote the same file, the chosen or else the latest instance's version is used, and the others are set
+//! aside. The heart does this outside of a sandbox, so it follows no link, and writes only to a directory that no
+//! application can enter.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -74,6 +75,11 @@ impl FileWriter {
         Ok(writers.collect())
     }
 
+    /// Its ID; none for release commands.
+    pub(super) fn instance(&self) -> Option<InstanceId> {
+        self.directory.root().file_name()?.to_str()?.parse().ok()
+    }
+
     fn may_write(&self) -> bool {
         let run = self.directory.run();
         matches!(
@@ -103,6 +109,8 @@ impl FileWriter {
 /// A directory next to a service in which files are merged. It is removed when dropped.
 #[derive(Debug)]
 pub(crate) struct Recovery {
+    /// The instance whose version of a file is used.
+    pub(crate) preferred: Option<InstanceId>,
     root: PathBuf,
     user: Option<u32>,
     copied: BTreeSet<PathBuf>,
@@ -116,6 +124,7 @@ impl Recovery {
         remove_if_present(&root)?;
         *RECOVERIES.lock() += 1;
         Ok(Self {
+            preferred: None,
             root,
             user,
             copied: BTreeSet::new(),
@@ -147,7 +156,8 @@ impl Recovery {
         all.retain(|(_, entries)| !entries.is_empty());
         all.sort_by_cached_key(|(writer, entries)| {
             let times = entries.iter().map(|(_, one)| one.modified().ok());
-            Reverse((writer.is_current, times.max()))
+            let is_preferred = self.preferred.is_some() && writer.instance() == self.preferred;
+            Reverse((is_preferred, writer.is_current, times.max()))
         });
         let entries = all.iter().flat_map(|(_, entries)| entries);
         self.check_space(entries.fold(0, |sum, (_, one)| one.len().saturating_add(sum)))?;
@@ -162,8 +172,8 @@ impl Recovery {
                 Some(database) => database.to_path_buf(),
                 None => strip_sidecar_suffix(entry),
             };
-            // Without an image, `pm kept-paths` copies the files of the current instances.
-            if path.is_in_image() || !writer.is_current {
+            // Without an image or a choice, `pm kept-paths` copies the files of the current instances.
+            if path.is_in_image() || !writer.is_current || self.preferred.is_some() {
                 let source = File::open(writer.directory.written())?;
                 let id = writer.directory.root().file_name().unwrap_or_default();
                 for (entry, metadata) in &entries {

@@ -16,18 +16,12 @@ use super::record::{KeepRecord, SIDECAR_SUFFIXES};
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{descriptor_path, open_below};
 
-/// Directories whose files programs can make again.
-const DISPOSABLE: [&str; 23] = [
+/// Caches: directories whose files programs can make again.
+const DISPOSABLE: [&str; 17] = [
     "__pycache__",
     "node_modules",
     "cache",
     "caches",
-    "log",
-    "logs",
-    "sessions",
-    "temp",
-    "tmp",
-    "vendor",
     ".bundle",
     ".cache",
     ".composer",
@@ -72,14 +66,27 @@ const BUILD_OUTPUT: [&str; 11] = [
 /// Extensions of the files that they generate.
 const GENERATED_FILES: [&str; 7] = ["js", "cjs", "mjs", "ts", "css", "map", "tsbuildinfo"];
 
+/// Extensions of files that no build generates.
+const DOCUMENTS: [&str; 6] = ["pdf", "docx", "xlsx", "odt", "csv", "zip"];
+
+/// Extensions of programs and their sources.
+const CODE: [&str; 20] = [
+    "py", "rb", "php", "js", "cjs", "mjs", "jsx", "ts", "tsx", "go", "rs", "ex", "beam", "jar",
+    "class", "dll", "so", "sh", "pl", "lua",
+];
+
+/// The levels of a directory that are searched for code. Even Java packages are rarely deeper.
+const CODE_DEPTH_MAX: u32 = 8;
+
 /// Directories of an image that belong to its system.
-const SYSTEM_DIRECTORIES: [&str; 16] = [
+const SYSTEM_DIRECTORIES: [&str; 19] = [
     "bin",
     "dev",
     "etc",
     "lib",
     "run",
     "sbin",
+    "tmp",
     "usr/bin",
     "usr/lib",
     "usr/local/bin",
@@ -89,10 +96,12 @@ const SYSTEM_DIRECTORIES: [&str; 16] = [
     "var/lib/apt",
     "var/lib/dpkg",
     "var/lock",
+    "var/log",
     "var/run",
+    "var/tmp",
 ];
 
-/// Directories of a package that are meant for data. Keeping another one could freeze the code in it.
+/// Directories that are usually meant for data.
 const DATA_DIRECTORIES: [&str; 7] = [
     "data", "files", "instance", "media", "storage", "upload", "uploads",
 ];
@@ -103,17 +112,19 @@ pub(super) const REPORTED_MAX: usize = 5;
 /// The most entries that one search looks at, which takes about a second.
 pub(super) const ENTRIES_MAX: usize = 100_000;
 
-/// The paths to which a running instance has written, the largest first. Blocks.
-pub(crate) fn unkept_files(directory: &WorkDirectory) -> Vec<UnkeptFiles> {
-    let mut sizes: BTreeMap<PathBuf, u64> = BTreeMap::new();
+/// The paths to which a running instance has written, the largest first. Its `data_paths` are listed separately,
+/// because a job may keep only these. Blocks.
+pub(crate) fn unkept_files(directory: &WorkDirectory, data_paths: &[KeptPath]) -> Vec<UnkeptFiles> {
+    let (mut sizes, mut checked) = (BTreeMap::<PathBuf, u64>::new(), BTreeMap::new());
     for (file, bytes) in written_since(directory, start_of(directory)) {
-        *sizes.entry(path_to_keep(directory, &file)).or_default() += bytes;
+        let mut found = data_paths.iter().map(KeptPath::relative);
+        let found = found.find(|path| file.starts_with(path)).map(PathBuf::from);
+        let path = found.unwrap_or_else(|| path_to_keep(directory, &file, &mut checked));
+        *sizes.entry(path).or_default() += bytes;
     }
     let found = sizes.into_iter().filter_map(|(path, bytes)| {
-        Some(UnkeptFiles {
-            path: kept_path(directory, &path)?.into(),
-            bytes,
-        })
+        let path = kept_path(directory, &path)?.to_string();
+        Some(UnkeptFiles { path, bytes })
     });
     let mut found: Vec<UnkeptFiles> = found.collect();
     found.sort_by_key(|one| std::cmp::Reverse(one.bytes));
@@ -131,35 +142,42 @@ pub(super) fn start_of(directory: &WorkDirectory) -> SystemTime {
 
 /// A path as `pm keep` takes it; none if it cannot be kept.
 pub(super) fn kept_path(directory: &WorkDirectory, path: &Path) -> Option<KeptPath> {
-    let path = path.to_string_lossy().into_owned();
-    if directory.has_image() {
-        let found = directory.written().join(&path).symlink_metadata();
-        let ending = if found.is_ok_and(|found| found.is_file()) {
-            ""
-        } else {
-            "/"
-        };
-        KeptPath::in_image(&format!("/{path}{ending}")).ok()
+    let kept = if directory.has_image() {
+        KeptPath::in_image(&format!("/{}/", path.display())).ok()?
     } else {
-        KeptPath::try_from(path).ok()
-    }
+        KeptPath::try_from(format!("{}/", path.display())).ok()?
+    };
+    let found = directory.written().join(path).symlink_metadata().ok()?;
+    Some(if found.is_dir() { kept } else { kept.to_file() })
 }
 
 fn modified(path: &Path) -> io::Result<SystemTime> {
     fs::metadata(path)?.modified()
 }
 
-/// Lists up to `limit` entries of a process outside its kept paths, each directory before its entries. It follows no
-/// link, enters only the directories that `enters` accepts, and skips entries that vanish.
+/// Lists up to `limit` entries of a process outside its kept paths, as [`walk`] does.
 pub(super) fn list_entries(
     directory: &WorkDirectory,
     limit: usize,
     enters: impl Fn(&Path) -> bool,
 ) -> Vec<(PathBuf, Metadata)> {
-    let Ok(root) = File::open(directory.written()) else {
+    let kept = KeepRecord::read(directory).unwrap_or_default().paths;
+    let kept = BTreeSet::from_iter(kept.iter().map(KeptPath::relative));
+    let is_unkept = |path: &Path| !kept.contains(&*strip_sidecar_suffix(path));
+    walk(&directory.written(), limit, is_unkept, enters)
+}
+
+/// Lists up to `limit` entries that `lists` accepts, each directory before its entries. It follows no link, enters only
+/// the directories that `enters` accepts, and skips entries that vanish.
+pub(super) fn walk(
+    root: &Path,
+    limit: usize,
+    lists: impl Fn(&Path) -> bool,
+    enters: impl Fn(&Path) -> bool,
+) -> Vec<(PathBuf, Metadata)> {
+    let Ok(root) = File::open(root) else {
         return Vec::new();
     };
-    let kept_paths = KeepRecord::read(directory).unwrap_or_default().paths;
     let (mut open, mut found) = (vec![PathBuf::new()], Vec::new());
     while let Some(parent) = open.pop() {
         let opened = open_below(&root, &Path::new(".").join(&parent), OFlags::DIRECTORY);
@@ -170,8 +188,7 @@ pub(super) fn list_entries(
             }
             let name = OsStr::from_bytes(entry.file_name().to_bytes());
             let path = parent.join(name);
-            let owner = strip_sidecar_suffix(&path);
-            if name == "." || name == ".." || kept_paths.iter().any(|one| one.relative() == owner) {
+            if name == "." || name == ".." || !lists(&path) {
                 continue;
             }
             let opened = open_below(&root, &path, OFlags::PATH | OFlags::NOFOLLOW);
@@ -276,10 +293,13 @@ fn is_generated(file: &Path) -> bool {
     let is_below = |names: &[&str]| file.iter().any(|name| is_one_of(Some(name), names));
     let is_code = is_one_of(file.extension(), &GENERATED_FILES);
     if is_one_of(file.extension(), &DISPOSABLE_FILES)
+|| is_one_of(file.file_name(), &["pid"])
+// A rotated log.
+|| is_one_of(file.with_extension("").extension(), &["log"])
         || is_one_of(file.file_name(), &GENERATED_INDEXES)
     {
         true
-    } else if file.ancestors().any(is_build_output) {
+    } else if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENTS) {
         let owner = strip_sidecar_suffix(file);
         let is_database = SQLITE_EXTENSIONS
             .iter()
@@ -315,21 +335,51 @@ pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
     }
 }
 
-/// The outermost directory of a file that has no code, or else the file itself, if that can be kept.
-pub(super) fn path_to_keep(directory: &WorkDirectory, file: &Path) -> PathBuf {
-    let parents = file.ancestors().skip(1);
-    let parents = parents.filter(|path| path.file_name().is_some() && !is_build_output(path));
-    let suitable = parents
-        .filter(|path| is_one_of(path.file_name(), &DATA_DIRECTORIES) || is_new(directory, path));
-    let is_database = SQLITE_EXTENSIONS
-        .iter()
-        .any(|ending| file.to_string_lossy().ends_with(ending));
-    let fallback = if directory.has_image() && !is_database {
-        file.parent()
-    } else {
-        None
-    };
-    suitable.last().or(fallback).unwrap_or(file).to_owned()
+/// The outermost directory of a file that has no code, or else the file itself. `checked` remembers the directories.
+fn path_to_keep(
+    directory: &WorkDirectory,
+    file: &Path,
+    checked: &mut BTreeMap<PathBuf, bool>,
+) -> PathBuf {
+    let is_named = |path: &Path| is_one_of(path.file_name(), &DATA_DIRECTORIES);
+    let parents = file.ancestors().skip(1).filter(|path| {
+        let is_shipped_code = |entry: &Path| is_code(entry) && !is_new(directory, entry);
+        let check = || {
+            let tree = directory.tree_or_code();
+            is_named(path) && !has_file(&tree, path, CODE_DEPTH_MAX, &is_shipped_code)
+                || has_only_data(directory, path)
+        };
+        (is_named(path) || file.parent() == Some(path) || is_new(directory, path))
+            && *checked.entry(path.into()).or_insert_with(check)
+    });
+    parents.last().unwrap_or(file).to_owned()
+}
+
+/// True for a directory in which the release has at most placeholders, and to which no code was written.
+pub(super) fn has_only_data(directory: &WorkDirectory, path: &Path) -> bool {
+    let placeholders = [".gitkeep", ".keep", ".gitignore"];
+    let is_shipped =
+        |file: &Path| !is_one_of(file.file_name(), &placeholders) && !is_new(directory, file);
+    path.file_name().is_some()
+        && !is_build_output(path)
+        && !has_file(&directory.tree_or_code(), path, CODE_DEPTH_MAX, &is_shipped)
+        && !has_file(&directory.written(), path, CODE_DEPTH_MAX, &is_code)
+}
+
+fn is_code(file: &Path) -> bool {
+    is_one_of(file.extension(), &CODE)
+}
+
+/// True if a directory below `root` has a file that `matches`.
+fn has_file(root: &Path, path: &Path, depth: u32, matches: &dyn Fn(&Path) -> bool) -> bool {
+    let entries = fs::read_dir(root.join(path));
+    entries.into_iter().flatten().flatten().any(|entry| {
+        let path = path.join(entry.file_name());
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() && depth > 0 => has_file(root, &path, depth - 1, matches),
+            Ok(_) | Err(_) => matches(&path),
+        }
+    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use common::application::image::Volume;
 use common::application::keep::KeptPath;
-use common::id::VersionNumber;
+use common::id::{InstanceId, VersionNumber};
 use host::{create_private_directory, set_owner, sync_directory};
 use package::ImageTree;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with, syncfs};
@@ -21,6 +21,8 @@ use crate::sandbox::{descriptor_path, open_below};
 pub(crate) struct NewVolume {
     pub(crate) volume: Volume,
     pub(crate) writers: Vec<FileWriter>,
+    /// The writer whose version of a file is used.
+    pub(crate) preferred: Option<InstanceId>,
     /// The directory that stores kept paths, and the path in it whose files it starts with.
     pub(crate) inherited: Option<(PathBuf, KeptPath)>,
 }
@@ -56,6 +58,7 @@ pub(crate) fn create(
         return Ok(());
     }
     let mut recovery = Recovery::begin(store, user)?;
+    recovery.preferred = new.preferred;
     let mut staged = recovery.files().join(volume.path.trim_start_matches('/'));
     create_private_directory(staged.parent().unwrap_or(store))?;
     if volume.is_file {
@@ -86,6 +89,7 @@ fn stage_directory(
         volume,
         writers,
         inherited,
+        ..
     }: &NewVolume,
     staged: &Path,
     (tree, user): (&ImageTree, Option<u32>),
@@ -114,7 +118,7 @@ fn stage_directory(
     Ok(())
 }
 
-/// Returns a new directory with the newest state of a database, which is first collected at `staged`.
+/// Returns a new directory with the newest state of a file, which is first collected at `staged`.
 fn stage_file(
     NewVolume {
         volume, writers, ..

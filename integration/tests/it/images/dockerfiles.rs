@@ -212,7 +212,7 @@ httpd -f -p 80 -h /var/lib/notes & wait";
     );
 
     let hiding = dev.pm(&["keep", "notes", "/app"]).await?.failure()?;
-    assert_has(&hiding.stderr, &["would hide the kept database"]);
+    assert_has(&hiding.stderr, &["would hide the kept file"]);
 
     // A restore by the application itself replaces the link.
     pm(&dev, "app exec notes -- cp index.js restored").await?;

@@ -69,6 +69,32 @@ async fn sqlite_of_a_detached_deployment_is_kept() -> Result<()> {
     Ok(())
 }
 
+/// D1, D2
+#[tokio::test]
+async fn key_next_to_the_code_of_an_image_is_kept_and_hidden_changes_warn() -> Result<()> {
+    let (dev, _registry) = crate::images::cluster().await?;
+    let dockerfile = "FROM library/busybox:1
+WORKDIR /site
+COPY index.html .
+COPY index.html /pages/
+EXPOSE 80
+CMD test -s .key || cp index.html .key; exec httpd -f
+";
+    let files = |page| [("Dockerfile", dockerfile), ("index.html", page)];
+    deploy(&dev, "shop", &files("first")).await?.success()?;
+
+    deploy(&dev, "shop", &files("second")).await?.success()?;
+    pm_line(&dev, "keep shop /pages").await?;
+    let third = deploy(&dev, "shop", &files("third")).await?.success()?;
+
+    assert_eq!(body(&dev, "shop").await?, "third");
+    let key = pm_line(&dev, "run shop -- cat /site/.key").await?.stdout;
+    assert_eq!(key, "first");
+    assert_has(&third.stderr, &["a kept path hides", "pages/index.html"]);
+    dev.mark_passed();
+    Ok(())
+}
+
 #[tokio::test]
 async fn sqlite_next_to_the_code_of_an_image_is_kept_with_any_extension() -> Result<()> {
     let (dev, _registry) = crate::images::cluster().await?;

@@ -6,6 +6,8 @@
 //! The heart carries the files over before the next process starts, whichever version that belongs to. So release
 //! commands, a failed deployment and a rollback all find the same data.
 
+mod found;
+
 use std::collections::BTreeSet;
 
 use common::application::image::VOLUMES;
@@ -45,12 +47,16 @@ pub struct KeepPaths {
     /// Unused paths of the current version, which its new release no longer keeps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub instead_of: Vec<KeptPath>,
+    /// The instance whose version of a file is used if several have written it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<InstanceId>,
 }
 
 impl LogCommand for KeepPaths {
     fn needs(&self) -> Option<Feature> {
         let own = [
             Some(Feature::KeptPaths),
+            self.from.map(|_| Feature::FoundData),
             self.node.map(|_| Feature::KeptPathNode),
             (!self.instead_of.is_empty()).then_some(Feature::ReplacedPaths),
         ];
@@ -81,6 +87,9 @@ impl LogCommand for KeepPaths {
         };
         if let Some(application) = change.application(self.application) {
             application.keep = paths;
+            if let (Outcome::Job { version, .. }, Some(from)) = (&outcome, self.from) {
+                application.carry_over.preferred = Some((*version, from));
+            }
         }
         Ok(outcome)
     }
@@ -123,16 +132,10 @@ impl KeepPaths {
         mut application: Application,
         mut version: Version,
     ) -> Result<Outcome, Rejection> {
-        let is_hidden = |kept: &&KeptPath| {
-            kept.feature() == Feature::KeptImageFiles
-                && self
-                    .paths
-                    .iter()
-                    .any(|path| path != *kept && path.covers(kept))
-        };
+        let is_hidden = |kept: &&KeptPath| self.paths.iter().any(|path| path.hides(kept));
         if let Some(file) = version.spec.keep.iter().find(is_hidden) {
             let reason = format!(
-                "a volume there would hide the kept database `{file}`: keep the directories next to it instead"
+                "a volume there would hide the kept file `{file}`: keep the directories next to it instead"
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
@@ -216,6 +219,7 @@ impl Application {
                 .map(|one| one.path().display().to_string())
                 .collect(),
             writers: self.carry_over.writers.clone(),
+            preferred: self.carry_over.preferred.map(|(_, instance)| instance),
             inheritance,
         })
     }
@@ -276,7 +280,7 @@ impl State {
         reports: &NodeReports,
     ) -> Option<KeepPaths> {
         let version = self.applications.get(&id)?.current_version()?;
-        let (mut found, mut instead_of) = (BTreeSet::new(), Vec::new());
+        let (mut found, mut instead_of, mut node) = (BTreeSet::new(), Vec::new(), None);
         for instance in self.instances_of(version) {
             let reported = reports
                 .hearts
@@ -303,13 +307,15 @@ impl State {
                     instead_of.extend(unused.filter(|path| !instead_of.contains(path)));
                 }
             }
+            node = node.or_else(|| (!found.is_empty()).then_some(instance.node));
         }
         let paths = version.spec.unkept_among(&found);
         (!paths.is_empty()).then_some(KeepPaths {
             application: id,
             paths,
             remove: false,
-            node: None,
+            node,
+            from: None,
             instead_of,
         })
     }
@@ -427,11 +433,20 @@ impl Transition<'_> {
         let paths = incoming.spec.keep.iter();
         let paths = paths.filter(|path| !path.is_in(&current.spec.keep));
         let paths: Vec<KeptPath> = paths.cloned().collect();
-        if paths.is_empty() {
-            return;
+        if !paths.is_empty() {
+            self.carry_over(target, paths);
         }
+    }
+
+    fn carry_over(&mut self, target: VersionTarget, paths: Vec<KeptPath>) {
+        let Some(application) = self.application(target.application) else {
+            return;
+        };
+        let current = application.current_version().into_iter();
+        let preferred = application.carry_over.preferred;
         let mut carry_over = CarryOver {
-            writers: current.instances.iter().copied().collect(),
+            writers: current.flat_map(|own| own.instances.clone()).collect(),
+            preferred: preferred.filter(|(version, _)| *version == target.version),
             stopping: std::mem::take(&mut application.carry_over.stopping),
             paths,
         };

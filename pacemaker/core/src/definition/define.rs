@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use common::api::VersionState;
 use common::api::applications::Observation;
-use common::application::keep::KeptPath;
 use common::id::{ApplicationName, VersionNumber, WorkspaceStub};
 use common::job::JobKind;
 use common::protocol::Feature;
@@ -64,10 +63,9 @@ pub enum Operation {
 impl LogCommand for Define {
     fn needs(&self) -> Option<Feature> {
         let paths = self.wanted.keep.iter().chain(self.wanted.kept_paths());
-        let mut features = paths.map(KeptPath::feature);
         Feature::newest([
             Some(Feature::Definitions),
-            features.find(|feature| *feature == Feature::KeptImageFiles),
+            Feature::newest(paths.map(|path| Some(path.feature()))),
             self.observation.as_ref().map(|_| Feature::FirstStarts),
         ])
     }

@@ -136,6 +136,9 @@ impl ReleaseChange<'_> {
                 || next.quantities.get(of) < running.quantities.get(of)
                 || state.is_being_published(application.id)
         };
+        // A job keeps found data only after its build.
+        let found = (current.number != next.number).then(|| state.found_data(application, next));
+        let kept = found.flatten().map(|(paths, ..)| paths).unwrap_or_default();
         let (mut left, mut writers) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
         for instance in state
             .instances_of(current)
@@ -155,7 +158,7 @@ impl ReleaseChange<'_> {
             {
                 if next.spec.persists(&files.path) {
                     writers.insert(instance.node);
-                } else {
+                } else if kept.iter().all(|path| path.to_string() != files.path) {
                     let bytes = left.entry(&files.path).or_default();
                     *bytes = bytes.saturating_add(files.bytes);
                 }

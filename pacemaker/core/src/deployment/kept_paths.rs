@@ -1,7 +1,5 @@
 //! The paths that a deployment keeps in addition to its manifest's, and the checks before any path is kept.
 
-use std::collections::BTreeSet;
-
 use common::application::ServiceSpec;
 use common::application::keep::{self, KeptPath};
 use common::assignment::DISK_RESERVE_BYTES;
@@ -58,26 +56,6 @@ impl Draft<'_> {
         let (reports, node) = (self.surroundings.reports, self.application.data_node);
         self.state
             .check_hearts_keep(reports, Feature::InheritedVolumes, node)
-    }
-
-    /// Keeps the databases of a first release that no job has observed, before the second one replaces its instances.
-    pub(super) fn keep_missed_databases(&mut self) {
-        if self.application.previous.is_some() || !self.spec.has_current_plan() {
-            return;
-        }
-        let (id, reports) = (self.application.id, self.surroundings.reports);
-        let created = self.state.created_paths(id, &BTreeSet::new(), reports);
-        let protocol = self.state.common_protocol(reports);
-        let mut paths = created.map(|command| command.paths).unwrap_or_default();
-        paths.retain(|path| {
-            protocol.supports(path.feature())
-                && !path.is_in(&self.spec.keep)
-                && !path.is_in(&self.wanted.keep)
-        });
-        if !paths.is_empty() {
-            self.notice(keep::KEY, keep::describe_found(&paths, &[]));
-            self.wanted.keep.extend(paths);
-        }
     }
 
     /// Keeps the paths of `pm keep`, and the `suggested` ones unless the application is better off without them.
@@ -225,8 +203,7 @@ impl State {
         paths: &[KeptPath],
         only: Option<NodeId>,
     ) -> Result<(), Rejection> {
-        let mut features = paths.iter().map(KeptPath::feature);
-        let feature = features.find(|feature| *feature == Feature::KeptImageFiles);
+        let feature = Feature::newest(paths.iter().map(|path| Some(path.feature())));
         self.check_hearts_keep(reports, feature.unwrap_or(Feature::KeptPaths), only)
     }
 

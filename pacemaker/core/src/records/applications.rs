@@ -250,11 +250,14 @@ pub struct CarryOver {
     pub writers: Vec<InstanceId>,
     /// Instances of any version that have not stopped since.
     pub stopping: BTreeSet<InstanceId>,
+    /// A version with new paths, and the instance whose files it uses if several have written the same file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred: Option<(VersionNumber, InstanceId)>,
 }
 
 impl CarryOver {
     fn is_none(&self) -> bool {
-        self.paths.is_empty()
+        self.paths.is_empty() && self.preferred.is_none()
     }
 }
 

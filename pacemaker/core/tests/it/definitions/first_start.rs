@@ -8,7 +8,7 @@ use common::id::JobId;
 use common::job::{JobState, StepName};
 use common::manifest::runtime::IMAGE;
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart};
+use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart, Restart, Rollback};
 use pacemaker_core::procedures::first_start::Remedy;
 
 use super::{
@@ -170,24 +170,68 @@ fn only_a_first_start_is_corrected() {
     );
 }
 
-#[test]
-fn deployment_of_an_older_pm_is_not_observed_and_the_next_one_keeps_what_was_missed() {
+fn run(world: &mut World, command: &Command) {
+    let job = begin(world, command, Behaviour::Good);
+    serve_until(world, |world| world.job(job).state.is_final());
+    assert_eq!(world.job(job).state, JobState::Succeeded);
+}
+
+/// The deployment of an older `pm`, which the cluster does not observe.
+fn unobserved(world: &mut World, line: &str) -> Command {
+    let mut request = requests::upload(world, DEFAULT, &manifest("", line, ""));
+    request.options.observation = Some(Observation::default());
+    request.options.is_observed_by_caller = true;
+    requests::derive(world, &request).unwrap()
+}
+
+/// A cluster whose second release has created `notes.db` after its deployment.
+fn cluster_with_late_database(line: &str) -> World {
     let mut world = cluster();
-    let deploy_as_older_pm = |world: &mut World| {
-        let mut request = requests::upload(world, DEFAULT, &manifest("", PLANNED, ""));
-        request.options.observation = Some(Observation::default());
-        request.options.is_observed_by_caller = true;
-        let command = requests::derive(world, &request).unwrap();
-        let job = begin(world, &command, Behaviour::Good);
-        serve_until(world, |world| world.job(job).state.is_final());
-    };
-    deploy_as_older_pm(&mut world);
+    for _ in 0..2 {
+        let command = unobserved(&mut world, line);
+        run(&mut world, &command);
+    }
+    for heart in world.hearts.values_mut() {
+        heart.data_paths = Some(vec!["notes.db".to_owned().try_into().unwrap()]);
+    }
+    serve_until(&mut world, |world| {
+        let mut running = processes(world, DEFAULT, "web").into_iter();
+        running.all(|(id, _)| !world.state.instances()[&id].seen.data_paths.is_empty())
+    });
+    world
+}
+
+/// D1
+#[test]
+fn every_change_keeps_a_late_database_once() {
+    for change in ["deploy", "restart", "rollback"] {
+        let mut world = cluster_with_late_database(PLANNED);
+        let id = application(&world, DEFAULT).id;
+        let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
+        let command = match change {
+            "deploy" => unobserved(&mut world, PLANNED),
+            "restart" => Command::Restart(Restart { application: id }),
+            _ => Command::Rollback(Rollback { application: id }),
+        };
+
+        run(&mut world, &command);
+        let again = unobserved(&mut world, PLANNED);
+        run(&mut world, &again);
+
+        assert_eq!(kept(&world), "`notes.db`", "{change}");
+        let carry_over = &application(&world, DEFAULT).carry_over;
+        assert!(carry_over.writers.contains(&writer), "{change}");
+    }
+}
+
+#[test]
+fn manifest_of_a_user_decides_what_is_kept() {
+    let mut world = cluster_with_late_database("");
+    let command = unobserved(&mut world, "");
+
+    run(&mut world, &command);
+
     assert_eq!(kept(&world), "");
-    report_database(&mut world);
-
-    deploy_as_older_pm(&mut world);
-
-    assert_eq!(kept(&world), "`notes.db`");
 }
 
 #[test]

@@ -72,6 +72,7 @@ fn keeping_a_path_gathers_all_versions_on_the_node_of_a_running_instance() {
 
     let keep = Command::KeepPaths(KeepPaths {
         instead_of: Vec::new(),
+        from: None,
         node: None,
         application: APPLICATION,
         paths: data(),
