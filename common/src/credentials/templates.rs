@@ -84,7 +84,7 @@ pub fn fill_templates(
         }
     }
     if env.contains_key(ONLY_OWN) {
-        env.clear();
+        env.retain(|name, _| name == "PM_COMMIT");
     }
     secrets.retain(|name| env.contains_key(name));
     set_filled(values.into_iter(), env, secrets);
@@ -127,6 +127,15 @@ mod tests {
         pairs
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect()
+    }
+
+    #[test]
+    fn process_with_only_its_own_variables_gets_the_commit() {
+        let mut env = variables(&[(ONLY_OWN, ""), ("OTHER", "x"), ("PM_COMMIT", "c0ffee")]);
+
+        fill_templates(BTreeMap::new(), &mut env, &mut BTreeSet::new());
+
+        assert_eq!(env, variables(&[("PM_COMMIT", "c0ffee")]));
     }
 
     /// The variables and the secrets of a process with these parameters.
