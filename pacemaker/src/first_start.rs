@@ -1,5 +1,5 @@
 //! The duty that observes deployments: it corrects a first start that has failed, visits the first page, and finds the
-//! databases that a new application has created.
+//! databases that a new application has created. It also searches instances for data before a job replaces them.
 
 mod visit;
 
@@ -14,7 +14,7 @@ use pacemaker_core::procedures::first_start::{DueVisit, Remedy, not_kept};
 use tokio::time::Instant;
 
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::http::{Api, check_new_paths, hidden_files};
+use crate::http::{Api, check_new_paths, hidden_files, search_data};
 use crate::services;
 
 /// The longest wait for new databases: enough for a node to measure a small instance twice, and report it.
@@ -34,6 +34,7 @@ impl Duty for FirstStarts {
 
     fn due(&mut self, state: &State) -> Vec<(JobId, JobId)> {
         let jobs = state.due_first_starts().into_iter();
+        let jobs = jobs.chain(state.due_searches());
         jobs.map(|job| (job, job)).collect()
     }
 
@@ -43,11 +44,14 @@ impl Duty for FirstStarts {
             .replica
             .read(|state| (state.correction(job), state.due_visit(job)))
         {
-            (Some(correction), _) => correction,
-            (None, Some(due)) => observe(api, job, &due).await,
-            (None, None) => return AttemptOutcome::Done,
+            (Some(correction), _) => Command::ContinueFirstStart(correction),
+            (None, Some(due)) => Command::ContinueFirstStart(observe(api, job, &due).await),
+            (None, None) => match search_data(api, job).await {
+                Some(command) => command,
+                None => return AttemptOutcome::Done,
+            },
         };
-        match propose_as_platform(&api.proposer, Command::ContinueFirstStart(command)).await {
+        match propose_as_platform(&api.proposer, command).await {
             Ok(()) => AttemptOutcome::Done,
             Err(reason) => {
                 tracing::debug!(%job, reason, "could not continue a deployment: trying again");

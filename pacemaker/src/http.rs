@@ -74,7 +74,7 @@ mod watch;
 mod why;
 mod workspaces;
 
-pub(crate) use self::keep::{check_new_paths, hidden_files};
+pub(crate) use self::keep::{check_new_paths, hidden_files, search_data};
 
 use std::any::Any;
 use std::collections::BTreeMap;

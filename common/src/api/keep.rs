@@ -32,7 +32,7 @@ pub struct KeepRequest {
     /// True if a node has found databases at the paths, so that files of an image need no usual extension.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub are_found: bool,
-    /// The instance whose files are used. Required if several have written different versions of a file.
+    /// The instance whose files are used if several have written a file. If omitted, the newest version is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<InstanceId>,
 }

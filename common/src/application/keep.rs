@@ -44,6 +44,8 @@ pub const WRITTEN_BYTES: &str = "/v1/heart/written-bytes";
 pub const FILE_VERSIONS: &str = "/v1/heart/file-versions";
 /// The route of a heart that takes the instances of two releases, and returns the changed files that kept paths hide.
 pub const HIDDEN_FILES: &str = "/v1/heart/hidden-files";
+/// The route of a heart that takes an instance's ID, and returns the paths that would keep its databases and keys.
+pub const DATA_PATHS: &str = "/v1/heart/data-paths";
 
 /// The ending of a stored path that is a file although its name has no extension. Older programs ignore it.
 const FILE_MARK: &str = "/.";

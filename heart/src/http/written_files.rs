@@ -8,11 +8,12 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
 use common::application::keep::{
-    FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath, WRITTEN_BYTES,
+    DATA_PATHS, FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath, WRITTEN_BYTES,
 };
 use common::id::{ApplicationId, InstanceId};
 
 use crate::instances::keep::recover::FileWriter;
+use crate::instances::keep::retained::search;
 use crate::instances::keep::versions::{hidden_files, written_versions};
 use crate::machine::directories::Directories;
 
@@ -21,6 +22,7 @@ pub(super) fn routes(directories: Directories) -> Router {
         .route(WRITTEN_BYTES, post(measure))
         .route(FILE_VERSIONS, post(list_versions))
         .route(HIDDEN_FILES, post(list_hidden))
+        .route(DATA_PATHS, post(list_data))
         .with_state(directories)
 }
 
@@ -56,6 +58,14 @@ async fn list_hidden(
     let [old, new] = releases.map(|ids| Vec::from_iter(ids.into_iter().map(directory)));
     let list = move || Ok(new.iter().flat_map(|own| hidden_files(&old, own)).collect());
     let listed = host::blocking(list).await;
+    listed.map(Json).map_err(|error| unavailable(&error))
+}
+
+async fn list_data(
+    State(directories): State<Directories>,
+    Json(id): Json<InstanceId>,
+) -> Result<Json<Vec<KeptPath>>, StatusCode> {
+    let listed = host::blocking(move || Ok(search(&directories, id))).await;
     listed.map(Json).map_err(|error| unavailable(&error))
 }
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::assignment::{DISK_RESERVE_BYTES, InstanceReport, Usage};
+use common::assignment::{InstanceReport, Usage};
 use common::id::InstanceId;
 use common::instance::{Failure, FailureCode, InstanceState};
 use common::size::ByteSize;
@@ -148,8 +148,7 @@ impl UsageMonitor {
         let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
         self.usages.send_if_modified(|published| {
             let count = |usage: &Usage| {
-                let data_paths = usage.data_paths.as_ref().map_or(0, Vec::len);
-                data_paths + usage.unkept.len() + usage.new_databases.len() + usage.misplaced.len()
+                usage.unkept.len() + usage.new_databases.len() + usage.misplaced.len()
             };
             let known = |id| published.get(id).map_or(0, count);
             let has_news = usages.iter().any(|(id, usage)| count(usage) > known(id));
@@ -250,10 +249,7 @@ impl WatchedRun {
             self.usage.disk = written(sandbox, &self.directory);
             let paths = keep::data_paths(&self.directory);
             self.usage.unkept = keep::unkept_files(&self.directory, &paths);
-            // No instance could start while the copy of the files does not fit.
-            let needed = self.usage.disk.saturating_add(DISK_RESERVE_BYTES);
-            let fits = host::free_bytes(self.directory.root()).is_none_or(|free| free >= needed);
-            self.usage.data_paths = Some(if fits { paths } else { Vec::new() });
+            self.usage.data_paths = Some(paths);
             self.is_quick = started.elapsed() < QUICK_MEASUREMENT;
         }
         if self

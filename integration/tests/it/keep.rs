@@ -84,6 +84,35 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
 }
 
 #[tokio::test]
+async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<()> {
+    let (dev, application) = (DevProcess::start().await?, notes()?);
+    dev.pm(&["deploy", application.argument()?])
+        .await?
+        .success()?;
+    counts(&dev, "/add").await?;
+    dev.pm(&["restart", "notes"]).await?.success()?;
+    counts(&dev, "/").await?;
+    dev.pm(&["keep", "notes", "db.sqlite3"]).await?.failure()?;
+    let secrets = std::fs::read(dev.data().join("secrets.json"))?;
+    let secrets: serde_json::Value = serde_json::from_slice(&secrets)?;
+    let id = dev.application("notes").await?.id;
+
+    let response = reqwest::Client::builder()
+        .no_proxy()
+        .danger_accept_invalid_certs(true)
+        .build()?
+        .post(format!("{}/v1/applications/{id}/keep", dev.api()?))
+        .bearer_auth(secrets["administrator_token"].as_str().unwrap_or_default())
+        .json(&json!({"paths": ["db.sqlite3"], "remove": false}))
+        .send()
+        .await?;
+
+    assert!(response.status().is_success(), "{response:?}");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     let (dev, application) = (DevProcess::start().await?, notes()?);
     let pm = async |words: &str| {

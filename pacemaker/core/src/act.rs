@@ -51,9 +51,7 @@ impl Action {
         let Self::Observe { seen, .. } = self else {
             return None;
         };
-        if !seen.data_paths.is_empty() {
-            return Some(Feature::FoundData);
-        } else if seen.is_overloaded {
+        if seen.is_overloaded {
             return Some(Feature::Overload);
         }
         let is_new = seen.unreachable.is_some() || seen.unready.is_some();

@@ -56,6 +56,7 @@ commands! {
     applications::domains { AddDomain, RemoveDomain }
     applications::expiry { Expire }
     applications::keep { KeepPaths }
+    applications::keep::found { KeepFoundData }
     applications::lost { StartEmpty }
     applications::old_packages { DropVersions, ForgetDeleted }
     applications::packages { CommitPackage, ForgetPackages }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::assignment::{HeartReport, RouterReport};
-use common::id::NodeId;
+use common::assignment::{HeartReport, RouterReport, Usage};
+use common::id::{InstanceId, NodeId};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,15 @@ pub struct NodeReports {
     /// When most routers last could not connect to an instance on a node. New instances prefer other nodes.
     #[serde(default)]
     pub avoided: BTreeMap<NodeId, Timestamp>,
+}
+
+impl NodeReports {
+    /// The last measurement of an instance.
+    #[must_use]
+    pub fn usage_of(&self, id: InstanceId, node: NodeId) -> Option<&Usage> {
+        let mut instances = self.hearts.get(&node)?.report.instances.iter();
+        instances.find(|report| report.id == id)?.usage.as_ref()
+    }
 }
 
 /// A report, and when it arrived.

@@ -8,7 +8,7 @@ use common::api::NoQuery;
 use common::api::keep::{CHANGE, KeepChanged, KeepRequest};
 use common::application::HOME;
 use common::application::keep::{self, FileVersion, KeepError, KeptPath};
-use common::id::{ApplicationId, NodeId};
+use common::id::{ApplicationId, JobId, NodeId};
 use common::manifest::Notice;
 use common::protocol::Feature;
 use common::size::ByteSize;
@@ -17,11 +17,11 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use pacemaker_core::command::{Command, KeepPaths, Outcome};
+use pacemaker_core::command::{Command, KeepFoundData, KeepPaths, Outcome};
 use pacemaker_core::records::applications::Application;
 
 use crate::http::Api;
-use crate::http::compatibility::is_from_older_pm;
+use crate::http::compatibility::protocol_of;
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -127,7 +127,8 @@ async fn examine_files(
             return Err(refusal(&error.to_string()));
         }
     }
-    let can_choose = is_upgraded && !is_from_older_pm(&call.headers, Feature::FoundData);
+    // Programs that were written before `from` existed rely on getting the newest version.
+    let can_choose = is_upgraded && protocol_of(&call.headers).supports(Feature::FoundData);
     match (call.body.from, describe_conflicts(&mut versions)) {
         (Some(from), _) if !versions.iter().any(is_chosen) => Err(refusal(&format!(
             "no files of instance {from} were found there. If the path is already kept, other versions are in `.pm-not-carried-*`"
@@ -155,6 +156,22 @@ fn describe_conflicts(versions: &mut [FileVersion]) -> String {
         format!("`{}` differs in {}", all[0].path, each.join(" and "))
     });
     host::printable(&Vec::from_iter(texts).join("; "))
+}
+
+/// The command with the data of the instances that a job is about to replace; none if the job does not wait for it.
+pub(crate) async fn search_data(api: &Api, job: JobId) -> Option<Command> {
+    let mut results = Vec::new();
+    for (id, node) in api.read(|state| state.due_search(job))?.1 {
+        let body = json!(id);
+        let mut paths: Option<Vec<KeptPath>> = ask(api, node, keep::DATA_PATHS, &body).await;
+        if paths.is_none() {
+            let reports = api.leader.local_reports().await.unwrap_or_default();
+            let usage = reports.usage_of(id, node);
+            paths = usage.and_then(|usage| usage.data_paths.clone());
+        }
+        results.push((id, node, paths.filter(|all| all.len() <= keep::PATHS_MAX)));
+    }
+    Some(Command::KeepFoundData(KeepFoundData { job, results }))
 }
 
 /// The warning about files that the current release has changed, but that kept paths hide.

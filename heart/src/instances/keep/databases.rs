@@ -9,7 +9,7 @@ use std::slice;
 use std::time::SystemTime;
 
 use common::application::keep::{KeptPath, PATHS_MAX, SQLITE_EXTENSIONS};
-use common::assignment::Subject;
+use common::assignment::{DISK_RESERVE_BYTES, Subject};
 use common::instance::{Failure, FailureCode};
 use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
@@ -76,17 +76,26 @@ pub(crate) fn new_databases(directory: &WorkDirectory) -> Vec<String> {
 pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
     let start = start_of(directory);
     let entries = searched_entries(directory);
-    let files = entries.into_iter().filter_map(|(path, metadata)| {
+    let files = entries.iter().filter_map(|(path, metadata)| {
         // A reader also writes to the shared memory, and creates an empty log.
         let is_changed = metadata.modified().is_ok_and(|time| time > start)
             && metadata.len() > 0
             && !path.to_string_lossy().ends_with("-shm");
-        let file = strip_sidecar_suffix(&path);
+        let file = strip_sidecar_suffix(path);
         let is_new = is_new(directory, &file);
-        let is_database = (is_new || is_changed) && is_database(directory, &file, &metadata);
-        (is_database || is_new && is_key(&path, &metadata)).then_some(file)
+        let is_database = (is_new || is_changed) && is_database(directory, &file, metadata);
+        (is_database || is_new && is_key(path, metadata)).then_some(file)
     });
-    covering_paths(directory, &Vec::from_iter(files))
+    let mut paths = covering_paths(directory, &Vec::from_iter(files));
+    // No instance could start while the copy of the files does not fit.
+    let sizes = entries.iter().map(|(_, metadata)| metadata.len());
+    let needed = sizes.fold(DISK_RESERVE_BYTES, u64::saturating_add);
+    // Without either of these, the files of the release would look new.
+    let knows_release = directory.tree().is_dir() || directory.package_size().exists();
+    if !knows_release || host::free_bytes(directory.root()).is_some_and(|free| free < needed) {
+        paths.clear();
+    }
+    paths
 }
 
 /// Fails if release commands have created a database that would be deleted with their directory. Blocks.

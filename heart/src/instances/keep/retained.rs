@@ -8,12 +8,14 @@ use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
+use common::application::keep::KeptPath;
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, JobId};
 use host::{create_private_directory, remove_if_present};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use super::databases::data_paths;
 use super::written::{has_data, remove_unchanged};
 use crate::machine::directories::{Directories, WorkDirectory};
 
@@ -38,6 +40,9 @@ pub(super) struct RetainedInstance {
     pub(super) instance_type: Option<InstanceTypeName>,
     removed: SystemTime,
     bytes: u64,
+    /// Its databases and keys, which can only be told from the files of its release before the removal.
+    #[serde(default)]
+    data_paths: Vec<KeptPath>,
 }
 
 impl RetainedInstance {
@@ -45,6 +50,15 @@ impl RetainedInstance {
         let text = fs::read(directory.retention_record())?;
         Ok(serde_json::from_slice(&text)?)
     }
+}
+
+/// The paths that would keep the databases and keys of an instance, which may have been removed. Blocks.
+pub(crate) fn search(directories: &Directories, id: InstanceId) -> Vec<KeptPath> {
+    let found = data_paths(&directories.instance(id));
+    let retained = WorkDirectory::at(directories.retained().join(id.to_string()));
+    let record = RetainedInstance::read(&directories.instance(id));
+    let record = record.or_else(|_| RetainedInstance::read(&retained));
+    record.map_or(found, |record| record.data_paths)
 }
 
 /// Moves the directory of an instance that is being removed, if it has written data. Blocks.
@@ -86,7 +100,17 @@ fn move_to_retained(
     name: &str,
     (application, instance_type): (ApplicationId, Option<InstanceTypeName>),
 ) -> io::Result<()> {
+    let mut record = RetainedInstance {
+        application,
+        instance_type,
+        removed: SystemTime::now(),
+        bytes: 0,
+        data_paths: data_paths(directory),
+    };
+    // A search during the removal reads this. A full disk may only have room for the second attempt below.
+    host::write_private(&directory.retention_record(), &serde_json::to_vec(&record)?).ok();
     let needed = [
+        directory.retention_record(),
         directory.code(),
         directory.layer(),
         directory.package_size(),
@@ -99,12 +123,7 @@ fn move_to_retained(
         }
     }
     remove_unchanged(directory)?;
-    let record = RetainedInstance {
-        application,
-        instance_type,
-        removed: SystemTime::now(),
-        bytes: host::directory_size(directory.root()),
-    };
+    record.bytes = host::directory_size(directory.root());
     host::write_private(&directory.retention_record(), &serde_json::to_vec(&record)?)?;
     create_private_directory(&directories.retained())?;
     let target = directories.retained().join(name);
@@ -198,6 +217,7 @@ mod tests {
         let now = SystemTime::now();
         let all = instances.iter().map(|&(days, bytes)| {
             let record = RetainedInstance {
+                data_paths: Vec::new(),
                 application: ApplicationId(1),
                 instance_type: None,
                 removed: now - Duration::from_secs(days * 24 * 3600),

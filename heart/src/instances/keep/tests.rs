@@ -4,13 +4,14 @@ use std::fs;
 use std::path::Path;
 
 use common::application::keep::{KeptPath, describe};
-use common::id::InstanceId;
+use common::id::{ApplicationId, InstanceId};
 
 use super::record::KeepRecord;
 use super::recover::{FileWriter, Recovery};
+use super::retained::{retain, search};
 use super::versions::{hidden_files, written_versions};
 use super::{data_paths, unkept_files};
-use crate::machine::directories::WorkDirectory;
+use crate::machine::directories::{Directories, WorkDirectory};
 
 const DATABASE: &str = "SQLite format 3\0";
 
@@ -52,6 +53,19 @@ fn databases_and_keys_are_data_but_caches_and_pictures_are_not() {
 
     assert_eq!(describe(&paths), "`.secret_key`, `data/main.db`, `users`");
     assert!(!paths[0].is_directory());
+}
+
+#[test]
+fn removed_instance_still_names_its_database_and_not_the_code_around_it() {
+    let root = tempfile::tempdir().unwrap();
+    let (directories, id) = (Directories::new(root.path().to_owned()), InstanceId(7));
+    let (shipped, written) = ([("shop/main.py", "x")], [("shop/main.db", DATABASE)]);
+    instance(directories.instance(id).root(), &shipped, &written);
+    assert_eq!(describe(&search(&directories, id)), "`shop/main.db`");
+
+    retain(&directories, ApplicationId(1), id, None).unwrap();
+
+    assert_eq!(describe(&search(&directories, id)), "`shop/main.db`");
 }
 
 /// D1

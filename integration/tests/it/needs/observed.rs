@@ -1,7 +1,7 @@
 //! Decisions that wait for the build, the first start or a visit.
 
 use anyhow::Result;
-use integration::{DevProcess, PmOutput};
+use integration::{DevProcess, PmOutput, eventually};
 use testing::{need, require};
 
 use super::{PACKAGE, assert_has, write};
@@ -65,6 +65,38 @@ async fn sqlite_of_a_detached_deployment_is_kept() -> Result<()> {
     assert_has(&followed, &["keeping `tmp`"]);
 
     assert_eq!(body(&dev, "shop").await?, "1");
+    dev.mark_passed();
+    Ok(())
+}
+
+/// D1
+#[tokio::test]
+async fn key_that_was_just_created_is_kept_even_without_a_process() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = DevProcess::start().await?;
+    let files = [
+        ("Procfile", "web: python3 -m http.server $PORT"),
+        ("main.py", "text"),
+        (".python-version", "3"),
+    ];
+    for (name, before, after) in [
+        ("a", "status a", "status a"),
+        ("b", "stop b", "start b"),
+        ("c", "scale c web=0", "scale c web=1"),
+    ] {
+        deploy(&dev, name, &files).await?.success()?;
+        pm_line(&dev, &format!("app exec {name} -- cp main.py jwt.key")).await?;
+
+        for line in [before, &format!("env set {name} COLOR=blue"), after] {
+            pm_line(&dev, line).await?;
+        }
+
+        eventually("the new instance has the key", || async {
+            let key = dev.get(&DevProcess::host(name), "/jwt.key").await.ok()?;
+            (key.body == b"text").then_some(())
+        })
+        .await?;
+    }
     dev.mark_passed();
     Ok(())
 }

@@ -6,7 +6,7 @@
 //! The heart carries the files over before the next process starts, whichever version that belongs to. So release
 //! commands, a failed deployment and a rollback all find the same data.
 
-mod found;
+pub(crate) mod found;
 
 use std::collections::BTreeSet;
 
@@ -282,15 +282,7 @@ impl State {
         let version = self.applications.get(&id)?.current_version()?;
         let (mut found, mut instead_of, mut node) = (BTreeSet::new(), Vec::new(), None);
         for instance in self.instances_of(version) {
-            let reported = reports
-                .hearts
-                .get(&instance.node)
-                .into_iter()
-                .flat_map(|heart| &heart.report.instances);
-            for usage in reported
-                .filter(|report| report.id == instance.id)
-                .flat_map(|report| &report.usage)
-            {
+            if let Some(usage) = reports.usage_of(instance.id, instance.node) {
                 found.extend(usage.new_databases.iter().cloned());
                 let misplaced = usage
                     .misplaced

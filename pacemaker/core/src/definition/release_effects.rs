@@ -137,25 +137,18 @@ impl ReleaseChange<'_> {
                 || state.is_being_published(application.id)
         };
         // A job keeps found data only after its build.
-        let found = (current.number != next.number).then(|| state.found_data(application, next));
-        let kept = found.flatten().map(|(paths, ..)| paths).unwrap_or_default();
+        let reported = |id, node| reports.usage_of(id, node)?.data_paths.clone();
+        let last = state.last_instances(application, current, next).into_iter();
+        let results = last.map(|(id, node)| (id, node, reported(id, node)));
+        let found = state.found_data(application, next, results.collect());
+        let kept = found.map(|(paths, ..)| paths).unwrap_or_default();
         let (mut left, mut writers) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
         for instance in state
             .instances_of(current)
             .filter(|one| is_affected(&one.instance_type))
         {
-            let report = reports.hearts.get(&instance.node).and_then(|heart| {
-                heart
-                    .report
-                    .instances
-                    .iter()
-                    .find(|one| one.id == instance.id)
-            });
-            for files in report
-                .into_iter()
-                .flat_map(|one| &one.usage)
-                .flat_map(|usage| &usage.unkept)
-            {
+            let usage = reports.usage_of(instance.id, instance.node);
+            for files in usage.into_iter().flat_map(|usage| &usage.unkept) {
                 if next.spec.persists(&files.path) {
                     writers.insert(instance.node);
                 } else if kept.iter().all(|path| path.to_string() != files.path) {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::application::keep::{KeptPath, PATHS_MAX};
+use common::application::keep::PATHS_MAX;
 use common::assignment::{HeartReport, InstanceReport};
 use common::id::{Generation, InstanceId, NodeId};
 use common::instance::{Failure, FailureCode, FailureFields, InstanceState, OUTPUT_TAIL_MAX_BYTES};
@@ -69,7 +69,6 @@ fn is_known(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport)
                     let is_same = (seen.state, seen.port, seen.pid, seen.restarts)
                         == (output.state, output.port, output.pid, output.restarts)
                         && seen.failure == output.failure
-                        && seen.data_paths == data_paths(state, instance, output)
                         && seen.unready == unready_reason(state, output)
                         && seen.is_overloaded == is_overloaded(state, report, output.id);
                     is_same
@@ -155,9 +154,6 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
             .map(|failure| truncated(state, failure));
         observed.unready = unready_reason(state, instance);
         observed.is_overloaded = is_overloaded(state, report, instance.id);
-        if let Some(known) = state.instances.get(&instance.id) {
-            observed.data_paths = data_paths(state, known, instance).to_vec();
-        }
         seen.insert(instance.id, observed);
     }
     // If two instances claim a port, it belongs to the one that already had it, or else to the older one.
@@ -191,20 +187,6 @@ fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
     state
         .supports(Feature::Readiness)
         .then(|| truncate(reason, MESSAGE_MAX_BYTES))
-}
-
-/// The reported paths with data, once every pacemaker supports that. Without a measurement, the known paths stay.
-fn data_paths<'a>(
-    state: &State,
-    known: &'a Instance,
-    report: &'a InstanceReport,
-) -> &'a [KeptPath] {
-    match report.usage.as_ref().map(|usage| &usage.data_paths) {
-        Some(Some(paths)) if state.supports(Feature::FoundData) && paths.len() <= PATHS_MAX => {
-            paths
-        }
-        Some(_) | None => &known.seen.data_paths,
-    }
 }
 
 /// True if the heart reports an instance as overloaded, once every pacemaker supports that.

@@ -81,7 +81,6 @@ impl Transition<'_> {
                 unreachable: None,
                 unready: None,
                 is_overloaded: false,
-                data_paths: Vec::new(),
             },
             since: now,
             exposure: Exposure::Out,

@@ -29,7 +29,7 @@ pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) 
     let job = new_plan
         .state
         .running_job(application)
-        .filter(|job| is_building(job))?;
+        .filter(|job| is_building(job) && new_plan.state.due_search(job.job.id).is_none())?;
     let is_release = job.step() == Some(StepName::Release);
     match job.builder {
         Some(builder) if can_build(new_plan, builder) => {

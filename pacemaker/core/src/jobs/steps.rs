@@ -238,8 +238,11 @@ impl Transition<'_> {
                 }
                 continue;
             };
+            if self.state.due_search(job).is_some() {
+                break;
+            }
             let step = step_logic(kind, name);
-            self.begin_step(job, name, step);
+            self.begin_step(job, name);
             self.advance_update(id);
             self.hand_over(id);
             let context = self
@@ -277,12 +280,12 @@ impl Transition<'_> {
     }
 
     /// Marks a step as running, and begins it once.
-    fn begin_step(&mut self, id: JobId, name: StepName, step: &dyn StepLogic) {
+    pub(crate) fn begin_step(&mut self, id: JobId, name: StepName) {
         let now = self.now();
         let Some(record) = self.job(id) else {
             return;
         };
-        let target = record.target();
+        let (target, step) = (record.target(), step_logic(record.job.kind, name));
         let entry = record.job.steps.iter_mut().find(|entry| entry.name == name);
         if let Some(entry) = entry.filter(|entry| entry.started.is_none()) {
             entry.started = Some(now);

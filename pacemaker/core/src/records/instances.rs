@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use common::application::keep::KeptPath;
 use common::assignment::InstanceReport;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use common::instance::{Failure, InstanceGoal, InstanceState};
@@ -111,9 +110,6 @@ pub struct ObservedState {
     /// True while connections arrive faster than it accepts them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overloaded: bool,
-    /// The paths that would keep its SQLite databases and generated keys. They stay known when its process ends.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub data_paths: Vec<KeptPath>,
 }
 
 impl From<&InstanceReport> for ObservedState {
@@ -127,7 +123,6 @@ impl From<&InstanceReport> for ObservedState {
             unreachable: None,
             unready: report.unready.clone(),
             is_overloaded: false,
-            data_paths: Vec::new(),
         }
     }
 }

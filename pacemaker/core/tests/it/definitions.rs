@@ -239,6 +239,7 @@ fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
 
 /// One step of the cluster and of its providers.
 fn serve(world: &mut World) {
+    first_start::answer_searches(world, Some(&[]));
     for due in world.state.wanted_backups() {
         advance_order(world, due);
     }

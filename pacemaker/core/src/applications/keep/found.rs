@@ -1,36 +1,127 @@
 //! Keeps the databases and keys that hearts have found, before a job replaces the instances that have them.
 //!
-//! The paths are part of each instance's observed state. So the job itself decides, whichever command has begun it.
+//! The job waits before its release commands and before it places instances, whichever command has begun it. The leader
+//! then lets the hearts search, and records their answers in the log.
 
 use common::application::keep::{self, KeptPath};
+use common::id::{InstanceId, JobId, NodeId};
 use common::job::StepName;
 use common::plan::PlanItem;
+use common::protocol::Feature;
+use serde::{Deserialize, Serialize};
 
-use crate::records::applications::{Application, Version, VersionTarget};
-use crate::records::instances::Instance;
+use crate::log_command::{AuditMessage, LogCommand};
+use crate::records::applications::{Application, Version};
+use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
 
+/// An instance, its node, and the paths that would keep its data. The paths are none if the node has not answered.
+type SearchResult = (InstanceId, NodeId, Option<Vec<KeptPath>>);
+
+/// Keeps what the hearts have found, and continues the job that has waited for their search.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeepFoundData {
+    /// The job.
+    pub job: JobId,
+    /// The results, in the order of [`State::due_search`].
+    pub results: Vec<SearchResult>,
+}
+
+impl LogCommand for KeepFoundData {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::FoundData)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        let due = change.state.due_search(self.job);
+        let (step, _) = due.ok_or_else(|| stale("the job has already continued"))?;
+        for (id, node, _) in self.results.iter().filter(|(.., paths)| paths.is_none()) {
+            let text = format!(
+                "could not search instance {id} for databases and keys, because node {node} did not answer: `pm keep` brings missing files back"
+            );
+            change.add_findings(self.job, &[PlanItem::warning(text)]);
+        }
+        change.keep_found_data(self);
+        change.begin_step(self.job, step);
+        change.touch_job(self.job);
+        Ok(Outcome::Done)
+    }
+}
+
 impl State {
-    /// The paths that a switch to `next` begins to keep, that version with these paths, and the instances that have the
-    /// files, that of `web` first. None if nothing can be kept; the comparison then warns about the files.
-    pub(crate) fn found_data<'a>(
-        &'a self,
-        application: &'a Application,
-        next: &Version,
-    ) -> Option<(Vec<KeptPath>, Version, Vec<&'a Instance>)> {
+    /// The jobs that wait for a [search](Self::due_search).
+    pub fn due_searches(&self) -> impl Iterator<Item = JobId> {
+        let jobs = self.applications.values().filter_map(|own| own.job);
+        jobs.filter(|job| self.due_search(*job).is_some())
+    }
+
+    /// The step of a job that waits for a search for data, and the instances to search.
+    #[must_use]
+    pub fn due_search(&self, id: JobId) -> Option<(StepName, Vec<(InstanceId, NodeId)>)> {
+        let record = self.jobs.get(&id)?;
+        let (job, step) = (&record.job, record.step()?);
+        let is_ahead = |name: &StepName| {
+            let mut steps = job.steps.iter();
+            steps.any(|step| step.name == *name && step.started.is_none())
+        };
+        let needed = [step, StepName::Place, StepName::Promote];
+        let application = self.applications.get(&job.application)?;
         let current = application.current_version()?;
-        let mut writers = Vec::from_iter(self.instances_of(current));
-        writers.retain(|writer| writer.assigned && !writer.seen.data_paths.is_empty());
-        writers.sort_by_key(|writer| writer.instance_type.as_str() != "web");
-        let (node, is_guessed) = (writers.first()?.node, current.spec.has_current_plan());
+        let next = application.versions.get(&job.version_number)?;
+        let is_due = matches!(step, StepName::Release | StepName::Place)
+            && needed.iter().all(is_ahead)
+            && self.supports(Feature::FoundData)
+            && current.spec.has_current_plan();
+        is_due.then(|| (step, self.last_instances(application, current, next)))
+    }
+
+    /// The only instance of each type that `next` replaces, or its last one if it has none now. `web` comes first.
+    pub(crate) fn last_instances(
+        &self,
+        application: &Application,
+        current: &Version,
+        next: &Version,
+    ) -> Vec<(InstanceId, NodeId)> {
         let untouched = self.untouched_types(current, next);
-        let is_last = |name| current.quantity(name) == 1 && !untouched.contains(name);
-        writers.retain(|own| is_guessed && own.node == node && is_last(&own.instance_type));
+        let mut names = Vec::from_iter(current.spec.instance_types.iter().map(|spec| &spec.name));
+        names.retain(|name| current.quantity(name) <= 1 && !untouched.contains(*name));
+        names.sort_by_key(|name| name.as_str() != "web");
+        let last = names.into_iter().filter_map(|name| {
+            let placed = self.instances_of(current);
+            let placed = placed.filter(|own| own.instance_type == *name);
+            // While an instance moves, the older one has the data.
+            let placed = placed.min_by_key(|own| (!own.assigned, own.id));
+            let mut gone = application.gone.iter();
+            let gone =
+                gone.rfind(|own| own.version == current.number && own.instance_type == *name);
+            let gone = gone.map(|own| (own.id, own.node));
+            placed.map(|own| (own.id, own.node)).or(gone)
+        });
+        last.filter(|(_, node)| !self.is_silent(*node)).collect()
+    }
+
+    /// The paths that a switch to `next` begins to keep, that version with these paths, and the instances that have the
+    /// files. None if nothing can be kept; the comparison then warns about the files.
+    pub(crate) fn found_data(
+        &self,
+        application: &Application,
+        next: &Version,
+        mut writers: Vec<SearchResult>,
+    ) -> Option<(Vec<KeptPath>, Version, Vec<SearchResult>)> {
+        let is_replaced = application.current != Some(next.number);
+        let is_guessed = application.current_version()?.spec.has_current_plan();
+        writers.retain(|(.., paths)| paths.as_ref().is_some_and(|paths| !paths.is_empty()));
+        let (_, node, _) = *writers.first()?;
+        writers.retain(|(_, own, _)| is_replaced && is_guessed && *own == node);
         let mut version = next.clone();
         version.credentials = Some(version.service_credentials());
         let mut paths = Vec::new();
-        for path in writers.iter().flat_map(|writer| &writer.seen.data_paths) {
+        for path in writers.iter().flat_map(|(.., paths)| paths).flatten() {
             // If only an earlier release has the path, a user has chosen to stop keeping it.
             let mut releases = application.versions.values();
             let (text, mut changed) = (path.to_string(), version.clone());
@@ -57,18 +148,17 @@ impl State {
 
 impl Transition<'_> {
     /// Adds the found paths to a version that its job is going to make current. None if there is nothing to keep.
-    pub(crate) fn keep_found_data(&mut self, target: VersionTarget) -> Option<()> {
+    fn keep_found_data(&mut self, KeepFoundData { job, results }: &KeepFoundData) -> Option<()> {
+        let target = self.state.jobs.get(job)?.target();
         let application = self.state.applications.get(&target.application)?;
-        let job = &self.state.running_job(application)?.job;
-        let mut steps = job.steps.iter();
-        steps.find(|step| step.name == StepName::Promote)?;
         let next = application.versions.get(&target.version)?;
-        let (paths, version, writers) = self.state.found_data(application, next)?;
-        let (node, preferred) = writers.first().map(|first| (first.node, first.id))?;
+        let (paths, version, writers) =
+            self.state.found_data(application, next, results.clone())?;
+        let (preferred, node, _) = *writers.first()?;
         let has_choice = writers.len() > 1;
         let found = keep::describe_found(&paths, &[]);
         let notice = PlanItem::notice(format!("{found}; from now on, {}", keep::COST_NOTICE));
-        self.add_findings(job.id, &[notice]);
+        self.add_findings(*job, &[notice]);
         // The steps of a new version begin the carry-over as late as possible. Any other version needs it now.
         let is_new = version.is_untried && version.instances.is_empty();
         let application = self.application(target.application)?;

@@ -45,7 +45,6 @@ pub(crate) struct Release;
 
 impl StepLogic for Release {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.keep_found_data(target);
         change.begin_carry_over(target);
     }
 
@@ -89,7 +88,6 @@ impl PlaceInstances {
 
 impl StepLogic for PlaceInstances {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.keep_found_data(target);
         change.set_version_goal(target.application, target.version, VersionGoal::Running);
         change.mark_untouched(target);
         change.begin_page_check(target);

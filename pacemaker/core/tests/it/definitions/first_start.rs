@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use common::api::applications::Observation;
-use common::application::keep;
+use common::application::keep::{self, KeptPath};
 use common::id::JobId;
 use common::job::{JobState, StepName};
 use common::manifest::runtime::IMAGE;
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart, Restart, Rollback};
+use pacemaker_core::command::{
+    AbortJob, Command, ContinueFirstStart, KeepFoundData, Restart, Rollback, Scale,
+};
 use pacemaker_core::procedures::first_start::Remedy;
 
 use super::{
@@ -170,6 +172,29 @@ fn only_a_first_start_is_corrected() {
     );
 }
 
+/// Lets the hearts find these paths in every instance that a job is about to replace.
+pub(super) fn answer_searches(world: &mut World, paths: Option<&[KeptPath]>) {
+    let jobs = Vec::from_iter(world.state.due_searches());
+    for job in jobs {
+        let (_, instances) = world.state.due_search(job).unwrap();
+        let answer = |(id, node)| (id, node, paths.map(<[KeptPath]>::to_vec));
+        let results = instances.into_iter().map(answer).collect();
+        let command = Command::KeepFoundData(KeepFoundData { job, results });
+        world.apply(&command).unwrap();
+    }
+}
+
+/// Runs a job whose search finds `notes.db`, which no report has mentioned.
+fn run_with_database(world: &mut World, command: &Command) {
+    let job = begin(world, command, Behaviour::Good);
+    serve_until(world, |world| {
+        world.state.due_search(job).is_some() || world.job(job).state.is_final()
+    });
+    answer_searches(world, Some(&["notes.db".to_owned().try_into().unwrap()]));
+    serve_until(world, |world| world.job(job).state.is_final());
+    assert_eq!(world.job(job).state, JobState::Succeeded);
+}
+
 fn run(world: &mut World, command: &Command) {
     let job = begin(world, command, Behaviour::Good);
     serve_until(world, |world| world.job(job).state.is_final());
@@ -184,20 +209,12 @@ fn unobserved(world: &mut World, line: &str) -> Command {
     requests::derive(world, &request).unwrap()
 }
 
-/// A cluster whose second release has created `notes.db` after its deployment.
-fn cluster_with_late_database(line: &str) -> World {
+fn cluster_with_two_releases(line: &str) -> World {
     let mut world = cluster();
     for _ in 0..2 {
         let command = unobserved(&mut world, line);
         run(&mut world, &command);
     }
-    for heart in world.hearts.values_mut() {
-        heart.data_paths = Some(vec!["notes.db".to_owned().try_into().unwrap()]);
-    }
-    serve_until(&mut world, |world| {
-        let mut running = processes(world, DEFAULT, "web").into_iter();
-        running.all(|(id, _)| !world.state.instances()[&id].seen.data_paths.is_empty())
-    });
     world
 }
 
@@ -205,7 +222,7 @@ fn cluster_with_late_database(line: &str) -> World {
 #[test]
 fn every_change_keeps_a_late_database_once() {
     for change in ["deploy", "restart", "rollback"] {
-        let mut world = cluster_with_late_database(PLANNED);
+        let mut world = cluster_with_two_releases(PLANNED);
         let id = application(&world, DEFAULT).id;
         let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
         let command = match change {
@@ -214,9 +231,9 @@ fn every_change_keeps_a_late_database_once() {
             _ => Command::Rollback(Rollback { application: id }),
         };
 
-        run(&mut world, &command);
+        run_with_database(&mut world, &command);
         let again = unobserved(&mut world, PLANNED);
-        run(&mut world, &again);
+        run_with_database(&mut world, &again);
 
         assert_eq!(kept(&world), "`notes.db`", "{change}");
         let carry_over = &application(&world, DEFAULT).carry_over;
@@ -225,13 +242,81 @@ fn every_change_keeps_a_late_database_once() {
 }
 
 #[test]
+fn database_is_kept_on_its_node_after_scaling_to_zero() {
+    let mut world = cluster_with_two_releases(PLANNED);
+    let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
+    let node = world.state.instances()[&writer].node;
+    let scale = Scale {
+        application: application(&world, DEFAULT).id,
+        quantities: [(type_name("web"), 0)].into(),
+    };
+    world.apply(&Command::Scale(scale)).unwrap();
+    serve_until(&mut world, |world| {
+        !world.state.instances().contains_key(&writer)
+    });
+    let command = unobserved(&mut world, PLANNED);
+
+    run_with_database(&mut world, &command);
+
+    assert_eq!(kept(&world), "`notes.db`");
+    assert_eq!(application(&world, DEFAULT).data_node, Some(node));
+}
+
+#[test]
+fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
+    let mut world = cluster_with_two_releases(PLANNED);
+    let command = unobserved(&mut world, PLANNED);
+    let job = begin(&mut world, &command, Behaviour::Good);
+    serve_until(&mut world, |world| world.state.due_search(job).is_some());
+
+    answer_searches(&mut world, None);
+
+    assert!(finish_observed(&mut world, job).contains("could not search"));
+    assert_eq!(world.job(job).state, JobState::Succeeded);
+}
+
+#[test]
 fn manifest_of_a_user_decides_what_is_kept() {
-    let mut world = cluster_with_late_database("");
+    let mut world = cluster_with_two_releases("");
     let command = unobserved(&mut world, "");
 
-    run(&mut world, &command);
+    run_with_database(&mut world, &command);
 
     assert_eq!(kept(&world), "");
+}
+
+#[test]
+fn database_is_kept_on_its_node_after_scaling_to_zero() {
+    let mut world = cluster_with_two_releases(PLANNED);
+    let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
+    let node = world.state.instances()[&writer].node;
+    let scale = Scale {
+        application: application(&world, DEFAULT).id,
+        quantities: [(type_name("web"), 0)].into(),
+    };
+    world.apply(&Command::Scale(scale)).unwrap();
+    serve_until(&mut world, |world| {
+        !world.state.instances().contains_key(&writer)
+    });
+    let command = unobserved(&mut world, PLANNED);
+
+    run_with_database(&mut world, &command);
+
+    assert_eq!(kept(&world), "`notes.db`");
+    assert_eq!(application(&world, DEFAULT).data_node, Some(node));
+}
+
+#[test]
+fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
+    let mut world = cluster_with_two_releases(PLANNED);
+    let command = unobserved(&mut world, PLANNED);
+    let job = begin(&mut world, &command, Behaviour::Good);
+    serve_until(&mut world, |world| world.state.due_search(job).is_some());
+
+    answer_searches(&mut world, None);
+
+    assert!(finish_observed(&mut world, job).contains("could not search"));
+    assert_eq!(world.job(job).state, JobState::Succeeded);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use common::application::keep::KeptPath;
 use common::assignment::{
     AssignedInstance, Assignment, BuildReport, BuildState, FENCE_GRACE, HeartReport,
     InstanceReport, Report, Usage,
@@ -54,8 +53,6 @@ pub(crate) struct Process {
 
 pub(crate) struct Heart {
     pub(crate) node: NodeId,
-    /// The data that each of its processes has written.
-    pub(crate) data_paths: Option<Vec<KeptPath>>,
     /// The heart's own process.
     pub(crate) is_up: bool,
     pub(crate) is_connected: bool,
@@ -78,7 +75,6 @@ impl Heart {
     pub(crate) fn new(node: NodeId, now: Timestamp) -> Self {
         Self {
             node,
-            data_paths: None,
             is_up: true,
             is_connected: true,
             incarnation: 1,
@@ -150,10 +146,7 @@ impl Heart {
                     restarts: process.restarts,
                     failure: process.failure.clone(),
                     unready: None,
-                    usage: process.is_alive.then(|| Usage {
-                        data_paths: self.data_paths.clone(),
-                        ..Usage::default()
-                    }),
+                    usage: process.is_alive.then(Usage::default),
                 })
                 .collect(),
             builds: self
