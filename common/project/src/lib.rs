@@ -76,7 +76,7 @@ pub struct Source<'a> {
     pub compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
     pub member: Option<&'a str>,
-    /// The path of the Dockerfile to build. If it is empty, any Dockerfile will do, but the project must have one.
+    /// The path of the Dockerfile to build. If it is empty, any Dockerfile will do.
     pub dockerfile: Option<&'a str>,
     /// The stage of that file to build; none to let the project's files decide.
     pub stage: Option<&'a str>,
@@ -115,6 +115,17 @@ impl Source<'_> {
 
     fn has(&self, path: &str) -> bool {
         self.paths.contains(path)
+    }
+
+    /// The paths that pass a test.
+    fn find(&self, test: impl Fn(&str) -> bool) -> impl Iterator<Item = &String> {
+        self.paths.iter().filter(move |path| test(path))
+    }
+
+    /// The types of the application's current release.
+    fn running_types(&self) -> impl Iterator<Item = &ExistingType> {
+        let existing = self.compose.existing.into_iter();
+        existing.flat_map(|existing| existing.types.values())
     }
 
     /// True if `paths` has a file in a directory, which ends with a slash.

@@ -55,6 +55,8 @@ pub struct Existing {
     pub service_variables: BTreeSet<String>,
     /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
     pub start_command: Option<String>,
+    /// The path of the Dockerfile that it was last built from, if the project still has that file.
+    pub dockerfile: Option<String>,
     /// The rules that it keeps.
     pub generation: Generation,
     /// The paths of its images' volumes, except for those of `pm keep`.
@@ -247,11 +249,7 @@ fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Depende
 
 /// Adds what the entries of the project's frameworks list.
 fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
-    let mut names: Vec<&str> = survey
-        .frameworks
-        .iter()
-        .map(|used| used.framework.name)
-        .collect();
+    let mut names = Vec::from_iter(survey.frameworks.iter().map(|used| used.framework.name));
     // Most frameworks have it among their packages.
     if names.len() > 1 {
         names.retain(|name| *name != "Vite");

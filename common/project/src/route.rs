@@ -64,7 +64,7 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let best = choice::best(source)?;
     let usual = docker::built_file(source);
     let file = best.first().copied().unwrap_or(&usual);
-    let services = built_image::own_services(name, &source.building(file, None));
+    let services = built_image::own_services(&source.building(file, None), &mut Draft::new(name));
     let stage = match services.and_then(|services| services.build()) {
         Some((_, stage, _)) => stage.map(|stage| stage.to_lowercase()),
         None if source.follows(Rule::ContainerFiles) => choice::production_stage(source, file),
@@ -74,6 +74,14 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     let stage = source.stage.or(stage.as_deref());
     let planned = best_draft(name, &source.building(file, stage));
     let mut draft = declarations::review::review(source, planned)?;
+    if draft.is_image() && source.follows(Rule::ContainerFiles) {
+        draft.refusal.take().map(Unknown).map_or(Ok(()), Err)?;
+    }
+    if source.dockerfile.is_some() && !draft.is_image() {
+        draft.warn("--dockerfile is ignored, because the project has no ./Dockerfile".to_owned());
+    } else if let Some(declared) = docker::declared_file(source).filter(|path| path != file) {
+        draft.warn(format!("another platform's file names {declared}, so deployments without --dockerfile will build that file"));
+    }
     // A whole compose file names its own Dockerfiles, and records no plan.
     if draft.is_image() && draft.env.contains_key(common::suggestions::PLAN) && best.len() > 1 {
         draft.settings.dockerfile_choices = best.into_iter().map(str::to_owned).collect();
@@ -270,11 +278,8 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
 /// The reason why nothing would run, with one next step.
 fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
     let directories = application_directories(source);
-    let named: Vec<String> = directories
-        .iter()
-        .take(NAMED_MAX)
-        .map(|name| format!("`{name}`"))
-        .collect();
+    let first = directories.iter().take(NAMED_MAX);
+    let named = Vec::from_iter(first.map(|name| format!("`{name}`")));
     let compose_file = compose::FILES.iter().find(|file| source.has(file));
     let reason = if let Some(file) = compose_file
         && !named.is_empty()

@@ -37,7 +37,7 @@ pub(crate) fn draft_as_declared(name: &str, source: &Source<'_>) -> Draft {
 
 fn declared(name: &str, source: &Source<'_>) -> Draft {
     let (mut draft, file) = (Draft::new(name), docker::built_file(source));
-    let services = own_services(name, source);
+    let services = own_services(source, &mut draft);
     let build = build_parameter(source, &file, services.as_ref());
     let image = Keys::from([("build", build)]);
     draft.disks = own_volumes(source);
@@ -60,11 +60,11 @@ fn declared(name: &str, source: &Source<'_>) -> Draft {
 }
 
 /// The compose services that are the plan for the image. Another platform's file takes precedence.
-pub(crate) fn own_services(name: &str, source: &Source<'_>) -> Option<OwnServices> {
-    let mut probe = Draft::new(name);
+pub(crate) fn own_services(source: &Source<'_>, draft: &mut Draft) -> Option<OwnServices> {
+    let mut probe = Draft::new(&draft.name);
     declarations::add(source, &mut probe);
     let is_open = source.follows(Rule::ContainerFiles) && probe.platform_file.is_none();
-    is_open.then(|| OwnServices::find(&probe.name, source))?
+    is_open.then(|| OwnServices::find(source, draft))?
 }
 
 /// The parameter `build`, without its defaults.
@@ -154,17 +154,14 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
         let whole = Path::new(top.as_deref().unwrap_or("/")).join(path.path());
         // A database of its own is suggested by each deployment.
         let is_kept = |other: &KeptPath| other.is_directory() && whole.starts_with(other.path());
-        let is_running = existing
-            .kept
-            .iter()
-            .flatten()
-            .any(|other| other.path() == whole);
+        let running = existing.kept.as_deref().unwrap_or_default();
+        let is_running = running.iter().any(|other| other.path() == whole);
         // A translation keeps declared disks under other names.
         if draft
             .platform_file
             .is_some_and(|file| reason.starts_with(file))
             || draft.disks.iter().any(|disk| whole.starts_with(disk))
-            || existing.kept.iter().flatten().any(is_kept)
+            || running.iter().any(is_kept)
             || existing.has_replaced(&whole)
         {
             continue;

@@ -54,9 +54,7 @@ const IGNORED_KEYS: &str = "build command container_name depends_on environment 
 
 /// The name of the project's compose file, and its content or the place and reason why it cannot be read.
 fn load(source: &Source<'_>) -> Option<(&'static str, Result<Rc<Node>, String>)> {
-    let (file, text) = FILES
-        .iter()
-        .find_map(|file| Some((*file, source.text(file)?)))?;
+    let (file, text) = source.first_text(&FILES)?;
     let root =
         parse_foreign(&text).map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message));
     Some((file, root.map(|(root, _)| root)))
@@ -120,8 +118,9 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
     let Some((file, root)) = load(source) else {
         return;
     };
-    if let Ok(root) = root {
-        add_images(source, file, services_of(&root), draft);
+    match root {
+        Ok(root) => add_images(source, file, services_of(&root), draft),
+        Err(reason) => return draft.warn(format!("{reason}, so the file is left out")),
     }
     let parts = if draft.is_image() && source.follows(Rule::ImageVolumes) {
         "databases and volumes"

@@ -115,23 +115,27 @@ pub(crate) fn is_portable(source: &Source<'_>) -> bool {
 
 /// The path of the file to build as an image: the chosen one, the one that another platform names, or the usual one.
 pub(crate) fn built_file(source: &Source<'_>) -> String {
-    if let Some(path) = source.dockerfile.filter(|path| !path.is_empty()) {
-        return path.to_owned();
-    }
+    chosen_file(source).unwrap_or_else(|| FILE.to_owned())
+}
+
+/// The Dockerfile that the flag names, or else another platform's file, or else the application's release.
+fn chosen_file(source: &Source<'_>) -> Option<String> {
+    let flag = source.dockerfile.filter(|path| !path.is_empty());
+    let named = flag.map(str::to_owned).or_else(|| declared_file(source));
+    let existing = source.existing.or(source.compose.existing);
+    named.or_else(|| existing?.dockerfile.clone())
+}
+
+/// The Dockerfile that another platform's file names.
+pub(crate) fn declared_file(source: &Source<'_>) -> Option<String> {
     let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
-    let newer = source
-        .follows(Rule::WholeDeclarations)
-        .then_some("railway.toml");
-    let texts = ["fly.toml", "render.yaml", "railway.json"]
-        .into_iter()
-        .chain(newer)
-        .filter_map(|file| source.text(file));
+    let mut files = vec!["fly.toml", "render.yaml", "railway.json", "railway.toml"];
+    files.retain(|file| *file != "railway.toml" || source.follows(Rule::WholeDeclarations));
+    let texts = files.iter().filter_map(|file| source.text(file));
     // With another context, the file is that of a part of the project.
     let mut texts = texts.filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text));
     let named = texts.find_map(|text| capture(key, &text).map(str::to_owned));
-    named
-        .filter(|path| source.follows(Rule::PlatformFiles) && source.has(path))
-        .unwrap_or_else(|| FILE.to_owned())
+    named.filter(|path| source.follows(Rule::PlatformFiles) && source.has(path))
 }
 
 /// The text of that file up to the end of the stage to build; empty if there is none.

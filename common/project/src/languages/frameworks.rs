@@ -109,11 +109,7 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
             text.as_ref()
                 .is_none_or(|text| text.is_match(&source.text(file).unwrap_or_default()))
         };
-        let matching = source
-            .paths
-            .iter()
-            .filter(|file| path.is_match(file))
-            .filter(has_text);
+        let matching = source.find(|file| path.is_match(file)).filter(has_text);
         matching.min_by_key(|file| file.matches('/').count())
     };
     let used = table.iter().filter_map(|framework| {

@@ -81,6 +81,7 @@ impl VersionSource {
         declared: Option<Declared<'_>>,
         reason: &str,
     ) -> Option<Language> {
+        declared::warn_if_ignored(source, self.name(), self.files, draft);
         let declared = declared.or_else(|| Some((self.tested_version(source)?, DOCKERFILE)));
         // The runtime's own version only counts if the toolchain cannot be fetched.
         let fallback = declared
@@ -127,6 +128,7 @@ impl VersionSource {
         candidates: Vec<Declared<'_>>,
         reason: &str,
     ) -> Language {
+        declared::warn_if_ignored(source, self.name(), self.files, draft);
         if !source.runtimes.is_empty() {
             return self.choose_offered(source, draft, &candidates, reason);
         }
@@ -153,11 +155,7 @@ impl VersionSource {
         reason: &str,
     ) -> Language {
         let installed = self.offered(source);
-        let has = installed
-            .iter()
-            .map(|version| dotted(version))
-            .collect::<Vec<_>>()
-            .join(", ");
+        let has = Vec::from_iter(installed.iter().map(|version| dotted(version))).join(", ");
         let name = self.name();
         let Some((first, first_file)) = candidates.first() else {
             let tested = self.tested_version(source);

@@ -146,13 +146,8 @@ impl<'a> Match<'a> {
     /// That line, and those above it.
     fn lines_up(&self) -> impl Iterator<Item = &'a str> {
         let start = self.groups.get_match().start();
-        let end = self
-            .file
-            .text
-            .split_at(start)
-            .1
-            .find('\n')
-            .unwrap_or_default();
+        let (_, rest) = self.file.text.split_at(start);
+        let end = rest.find('\n').unwrap_or_default();
         self.file
             .text
             .split_at(start.saturating_add(end))

@@ -251,12 +251,8 @@ fn sql_product(
         let texts = variables
             .iter()
             .flat_map(|(name, variable)| variable.samples().chain([name.as_str()]));
-        let in_code = survey
-            .code
-            .0
-            .iter()
-            .filter(|file| words.is_match(&file.text))
-            .count();
+        let files = survey.code.0.iter();
+        let in_code = files.filter(|file| words.is_match(&file.text)).count();
         (texts.filter(|text| words.is_match(text)).count(), in_code)
     };
     let drivers = SQL

@@ -338,12 +338,8 @@ fn load(survey: &Survey<'_>, top: &str, module: &str) -> Code {
         };
         file.is_loaded = is_loaded;
         for import in file.matches(pattern!(r"from (\.*)([\w.]+) import \*")) {
-            let mut package: Vec<&str> = file
-                .path
-                .strip_prefix(top)
-                .unwrap_or_default()
-                .split('/')
-                .collect();
+            let path = file.path.strip_prefix(top).unwrap_or_default();
+            let mut package = Vec::from_iter(path.split('/'));
             let levels = import.group(1).len();
             package.truncate(if levels == 0 {
                 0

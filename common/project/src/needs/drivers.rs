@@ -38,11 +38,7 @@ pub(super) fn add(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
         compile(FILES),
         DRIVERS.map(|(plugin, driver)| (plugin, compile(driver))),
     );
-    let texts = source
-        .paths
-        .iter()
-        .filter(|path| files.is_match(path))
-        .take(FILES_MAX);
+    let texts = source.find(|path| files.is_match(path)).take(FILES_MAX);
     let found = texts
         .filter_map(|file| Some((file, source.text(file)?)))
         .find_map(|(file, text)| {

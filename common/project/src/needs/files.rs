@@ -136,11 +136,7 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
             .flat_map(|path| candidates(survey, path, found.group(0)));
         // A developer's own file shows where the code puts it.
         let name = capture(pattern!(r"([\w.-]+\.(?:sqlite3?|db))\b"), found.group(0));
-        let own = survey
-            .source
-            .paths
-            .iter()
-            .filter(|path| path.rsplit('/').next() == name);
+        let own = survey.source.find(|path| path.rsplit('/').next() == name);
         paths.extend(named.chain(own.cloned()).map(|path| (path, found.place())));
     }
     let top = File::new("", "");

@@ -80,9 +80,9 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
     if let Some(file) = examples(survey).next().filter(|_| !copied.is_empty()) {
         draft.explain(file, format!("its values are used for {}", list(&copied)));
     }
-    if !unset.is_empty() {
+    if let Some(first) = unset.first() {
         draft.notice(format!(
-            "parts of the application may need {}: `pm env set APP NAME` sets one",
+            "parts of the application may need {}: set a value with `pm env set APP {first}`",
             list(&unset)
         ));
     }

@@ -60,6 +60,8 @@ pub(crate) enum Rule {
     WholeDeclarations,
     /// Variables such as `NODE_VERSION`, and the tables of `mise.toml`, declare versions.
     VersionVariables,
+    /// npm only runs again if peer dependencies can have caused its failure.
+    RetryOnlyConflicts,
 }
 
 impl Rule {
@@ -90,6 +92,7 @@ impl Rule {
             | Self::ContainerFiles
             | Self::KeepWebAddresses
             | Self::WholeDeclarations
+            | Self::RetryOnlyConflicts
             | Self::VersionVariables => Generation::Third,
         }
     }

@@ -36,12 +36,8 @@ fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
             .iter()
             .all(|sign| settings_with(source, sign).is_none());
     if source.has("manage.py") && ignores_url {
-        for database in draft
-            .databases
-            .iter_mut()
-            .filter(|one| one.reason.starts_with(FILE))
-        {
-            database.is_used = false;
+        for database in &mut draft.databases {
+            database.is_used &= !database.reason.starts_with(FILE);
         }
     }
 }
@@ -91,19 +87,10 @@ fn add_addons(root: &Declaration, draft: &mut Draft) {
         };
         let default_name = if plugin == REDIS { "cache" } else { "db" };
         let prefix = addon.text("as");
-        let is_taken = draft
-            .databases
-            .iter()
-            .any(|other| other.name == default_name);
-        let mut database = Database::new(
-            if is_taken {
-                prefix.unwrap_or(product)
-            } else {
-                default_name
-            },
-            plugin,
-            reason,
-        );
+        let is_taken = draft.databases.iter().any(|db| db.name == default_name);
+        let own_name = prefix.unwrap_or(product);
+        let name = if is_taken { own_name } else { default_name };
+        let mut database = Database::new(name, plugin, reason);
         let addon_prefix = match product {
             "cleardb" => Some("CLEARDB_DATABASE".to_owned()),
             _ if product.starts_with("heroku-") => None,

@@ -90,8 +90,9 @@ fn detect_for(
         dockerfile: texts.get("--dockerfile").copied(),
         stage: None,
     };
-    snapshots::check(&source);
-    recognise(snapshots::NAME, &source)
+    let result = recognise(snapshots::NAME, &source);
+    snapshots::check(&source, &result);
+    result
 }
 
 /// What runs as the first type, once the manifest has passed every check.

@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
 
-use project::{ComposeOptions, DetectedProject, Existing, Generation, Source, recognise};
+use project::{ComposeOptions, DetectedProject, Existing, Generation, Source, Unknown, recognise};
 
 /// The name of every fixture's directory.
 pub(crate) const NAME: &str = "My shop!";
@@ -34,11 +34,11 @@ thread_local! {
     static RECORDING: RefCell<Recording> = RefCell::default();
 }
 
-/// Checks the plans of the running test's next fixture.
-pub(crate) fn check(source: &Source<'_>) {
-    let unplanned = plan(source, None);
+/// Checks the plans of the running test's next fixture. `own` is its result in its own generation.
+pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>) {
+    let unplanned = plan(source, None, own);
     let [first, second, newest] = [Generation::First, Generation::Second, Generation::default()]
-        .map(|generation| plan(source, Some(generation)));
+        .map(|generation| plan(source, Some(generation), own));
     let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
     RECORDING.with_borrow_mut(|recording| {
         recording.fixtures += 1;
@@ -58,7 +58,11 @@ pub(crate) fn check(source: &Source<'_>) {
 }
 
 /// The plan or the refusal in one generation.
-fn plan(source: &Source<'_>, generation: Option<Generation>) -> String {
+fn plan(
+    source: &Source<'_>,
+    generation: Option<Generation>,
+    own: &Result<DetectedProject, Unknown>,
+) -> String {
     let with_generation = |existing: &Existing| Existing {
         generation: generation.unwrap_or_default(),
         ..existing.clone()
@@ -66,7 +70,7 @@ fn plan(source: &Source<'_>, generation: Option<Generation>) -> String {
     let known = source.existing.or(source.compose.existing);
     let existing = with_generation(known.unwrap_or(&Existing::default()));
     let of_compose = source.compose.existing.map(with_generation);
-    let source = Source {
+    let varied = Source {
         existing: generation.and(Some(&existing)),
         compose: ComposeOptions {
             existing: of_compose.as_ref(),
@@ -74,7 +78,14 @@ fn plan(source: &Source<'_>, generation: Option<Generation>) -> String {
         },
         ..*source
     };
-    match recognise(NAME, &source) {
+    let is_own =
+        (varied.existing, varied.compose.existing) == (source.existing, source.compose.existing);
+    let result = if is_own {
+        own.clone()
+    } else {
+        recognise(NAME, &varied)
+    };
+    match result {
         Ok(project) => describe(&project),
         Err(reason) => format!("refused: {reason}\n"),
     }

@@ -84,11 +84,7 @@ impl<'a> Translation<'a> {
         for service in &mut document.services {
             service.environment = environment::declared(service, &scope);
         }
-        let mut types = source
-            .compose
-            .existing
-            .iter()
-            .flat_map(|one| one.types.values());
+        let mut types = source.running_types();
         let is_shared =
             !source.supports(Capability::Compose) || types.any(|one| one.shares_variables);
         let mut template = Template::default();
@@ -146,12 +142,7 @@ impl<'a> Translation<'a> {
             .value("COMPOSE_PROFILES")
             .filter(|_| options.profiles.is_empty());
         let listed = listed.iter().flat_map(|all| all.split(',')).map(str::trim);
-        let enabled: Vec<&str> = options
-            .profiles
-            .iter()
-            .map(String::as_str)
-            .chain(listed)
-            .collect();
+        let enabled = Vec::from_iter(options.profiles.iter().map(String::as_str).chain(listed));
         let mut disabled = Vec::new();
         for service in &self.document.services {
             let profiles: Vec<&str> = service

@@ -130,11 +130,7 @@ impl Translation<'_> {
         let uses = server
             .as_ref()
             .map_or(Ok(()), |server| self.find_uses(server, &mut found));
-        let is_running = self
-            .source
-            .compose
-            .existing
-            .is_some_and(|one| !one.types.is_empty());
+        let is_running = self.source.running_types().next().is_some();
         let checked = match &server {
             Some(_) if is_running && !is_kept => {
                 Err("the application is running already".to_owned())

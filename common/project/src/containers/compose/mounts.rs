@@ -243,11 +243,7 @@ impl Translation<'_> {
                 "{cause}: `{key}` of `{source}` has no effect here: {target} is a new volume"
             ));
         }
-        let written = node
-            .get("source")
-            .unwrap_or(node)
-            .text()
-            .unwrap_or_default();
+        let written = source_of(node).unwrap_or_default();
         let name = volume_name(written, layer).filter(|_| entry.has_source);
         mounts.volumes.insert(target.to_owned(), name);
         Ok(true)
@@ -282,11 +278,7 @@ impl Translation<'_> {
         node: &Node,
         mounts: &mut Mounts,
     ) -> Result<(), String> {
-        let name = node
-            .get("source")
-            .unwrap_or(node)
-            .text()
-            .unwrap_or_default();
+        let name = source_of(node).unwrap_or_default();
         let target = node.get("target").and_then(Node::text).unwrap_or(name);
         let target = Path::new(directory).join(self.scope.fill(target).text);
         let missing = || {
@@ -416,4 +408,9 @@ pub(super) fn warn_nested(all: &[(&Service, Mounts)], draft: &mut Draft) {
             ));
         }
     }
+}
+
+/// The source of a mount, a config or a secret; in the short form, its whole text.
+pub(super) fn source_of(node: &Node) -> Option<&str> {
+    node.get("source").unwrap_or(node).text()
 }

@@ -6,7 +6,7 @@ use common::manifest::tree::{Entry, Node};
 
 use super::own_variables::{self, UNKNOWN, Values, beside, fill, filled, is_usable};
 use super::{add_other_images, command, data_directories, is_public, port, product_of};
-use crate::containers::docker::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, has_word};
+use crate::containers::docker::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, UNRELATED, has_word};
 use crate::containers::docker::{FILE, built_file, is_development_server};
 use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB};
 use crate::{MARKER_FILES, Source};
@@ -26,14 +26,14 @@ pub(crate) struct OwnServices {
 
 impl OwnServices {
     /// Reads the compose file that fits best. Among variants, the shortest name is usually the plainest setup.
-    pub(crate) fn find(name: &str, source: &Source<'_>) -> Option<Self> {
+    pub(crate) fn find(source: &Source<'_>, draft: &mut Draft) -> Option<Self> {
         let mut files = Vec::from_iter(source.paths);
         files.retain(|path| has_word(path, "compose") && has_word(path, "yml yaml"));
-        files.retain(|path| !has_word(path, DEVELOPMENT) && !has_word(path, "local override"));
+        files.retain(|path| !has_word(path, DEVELOPMENT) && !has_word(path, "local off override"));
         files.sort_by_key(|path| (!has_word(path, PRODUCTION), path.contains('/'), path.len()));
-        let (dockerfile, names) = (built_file(source), project_names(name, source));
+        let (dockerfile, names) = (built_file(source), project_names(&draft.name, source));
         files.into_iter().take(FILES_MAX).cloned().find_map(|file| {
-            let (root, _) = parse_foreign(&source.text(&file)?).ok()?;
+            let root = parse(source, &file, draft)?;
             let all = super::services_of(&root).iter().cloned();
             let builds = |entry: &Entry| Some(built_paths(&file, &entry.value)?.1 == dockerfile);
             let builder = all.clone().find(|entry| builds(entry) == Some(true));
@@ -86,7 +86,9 @@ impl OwnServices {
             let (mut keys, mut line) = (image.clone(), Vec::new());
             for (key, parameter) in [("entrypoint", "entrypoint"), ("command", "launch_command")] {
                 let template = service.get(key).map(command).unwrap_or_default();
-                if !template.trim().is_empty() {
+                if has_password(&template) {
+                    draft.refuse(format!("{reason}: the {key} of `{name}` contains a password: replace it with a variable that has no default, and set that with `pm env set`"));
+                } else if !template.trim().is_empty() {
                     let mut text = fill(template.trim(), &values);
                     // The instance's shell has the secrets and the settings.
                     if text.contains(UNKNOWN) {
@@ -99,6 +101,9 @@ impl OwnServices {
             let mut process = Process::new(name, Program::Image(keys), &reason);
             if has_word(name, ONE_OFF) && !line.is_empty() {
                 draft.release.push(Command::new(line.join(" "), &reason));
+                for variable in values.keys() {
+                    draft.warn(format!("{reason}: `{name}` runs with the variables of `web`, so its own {variable} is left out"));
+                }
                 continue;
             } else if !is_worker {
                 draft.env.append(&mut values);
@@ -110,6 +115,36 @@ impl OwnServices {
             draft.processes.push(process);
         }
     }
+}
+
+/// Reads a file that may be the plan. Refuses a broken file, unless it is a sample, and names the keys that are not followed.
+fn parse(source: &Source<'_>, file: &str, draft: &mut Draft) -> Option<std::rc::Rc<Node>> {
+    let parsed = parse_foreign(&source.text(file).filter(|text| text.contains(':'))?);
+    if let Err(fault) = &parsed
+        && !has_word(file, UNRELATED)
+    {
+        draft.refuse(format!("{file}:{}: {}. Correct the file, or rename it to {file}.off to continue without what it declares", fault.line, fault.message));
+    }
+    let (root, _) = parsed.ok()?;
+    let services = super::services_of(&root).iter();
+    let keys = services.flat_map(|service| service.value.entries());
+    for Entry { key, position, .. } in keys.chain(root.entries()) {
+        if key == "extends" || key == "include" {
+            draft.warn(format!("{file}:{}: `{key}` is not followed, so variables, volumes or services may be missing: copy them into this file", position.line));
+        }
+    }
+    Some(root)
+}
+
+/// True if a command spells out a password, as in `--password admin` or `${PASSWORD:-admin}`.
+fn has_password(command: &str) -> bool {
+    let text = command.to_lowercase().replace(":-", " ");
+    let mut words = Vec::from_iter(text.split([' ', '\n', '=', '"', '\'']));
+    words.retain(|word| !word.is_empty());
+    words.iter().zip(words.iter().skip(1)).any(|(name, value)| {
+        let is_option = name.starts_with("--") && !name.starts_with("--no-") || name.contains("${");
+        is_option && name.ends_with("password") && value.starts_with(char::is_alphanumeric)
+    })
 }
 
 /// The text under a key, with the defaults of its variables.
@@ -142,7 +177,7 @@ fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
 /// True if a service mounts the source, or has a stage, a server or an environment for development.
 fn is_for_development(file: &str, service: &Node) -> bool {
     let mounts = service.one_or_more("volumes");
-    let mounts = mounts.filter_map(|mount| mount.get("source").unwrap_or(mount).text());
+    let mounts = mounts.filter_map(super::mounts::source_of);
     let mut paths = mounts.filter_map(|mount| beside(file, mount.split(':').next()?));
     let mut modes = filled(service.get("environment"), &Values::new());
     modes.retain(|name, value| name.ends_with("_ENV") && has_word(value, DEVELOPMENT));

@@ -79,11 +79,14 @@ fn env_file(source: &Source<'_>, file: &str, written: &str) -> Option<Values> {
 /// True for a value that is not a secret, a placeholder or a setting for development.
 pub(super) fn is_usable(name: &str, value: &str) -> bool {
     let is_off = ["0", "false", "no", "off"].contains(&&*value.to_lowercase());
-    let is_secret = is_secret_name(name) || !texts_to_mask(name, value).is_empty();
+    let is_password = name.ends_with("PASS") || has_word(name, "pw");
+    let is_secret = is_password || is_secret_name(name) || !texts_to_mask(name, value).is_empty();
     let is_sample = has_word(value, PLACEHOLDERS) || value.contains([UNKNOWN, '$', '<', '@']);
-    let skips_login = has_word(name, "auth login") && has_word(name, "disable disabled no skip");
-    let is_unsafe = skips_login || has_word(name, DEVELOPMENT) || has_word(value, DEVELOPMENT);
-    is_off || !(value.is_empty() || is_secret || is_sample || is_unsafe)
+    // `AUTH_DISABLED=true` and `REQUIRE_LOGIN=false` both let everyone in.
+    let is_login = has_word(name, "auth authentication login") && !has_word(name, "mail smtp");
+    let skips_login = is_login && is_off != has_word(name, "disable disabled no skip");
+    let is_unsafe = has_word(name, DEVELOPMENT) || has_word(value, DEVELOPMENT);
+    !skips_login && (is_off || !(value.is_empty() || is_secret || is_sample || is_unsafe))
 }
 
 /// Keeps the values that suit production, generates the application's own secrets, and names the remaining variables.
@@ -112,8 +115,8 @@ pub(super) fn adapt(
             left_out.push(name);
         }
     }
-    if !left_out.is_empty() {
-        draft.warn(format!("{reason}: the values of {} are unset, samples or for development, and are left out: `pm env set APP NAME` sets your own", left_out.join(", ")));
+    if let Some(first) = left_out.first() {
+        draft.warn(format!("{reason}: the values of {} are unset, samples or for development, and are left out: `pm env set APP {first}` sets your own", left_out.join(", ")));
     }
     if let Some(open) = &mut draft.open_variables {
         open.append(&mut left_out);

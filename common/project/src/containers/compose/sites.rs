@@ -143,11 +143,7 @@ impl Translation<'_> {
                 .iter()
                 .any(|other| other.condition_for(&one.name).is_some())
         };
-        let tops: Vec<&Service> = candidates
-            .iter()
-            .copied()
-            .filter(|one| !is_needed(one))
-            .collect();
+        let tops = Vec::from_iter(candidates.iter().copied().filter(|site| !is_needed(site)));
         // A search server may publish its port, while the site that needs it is behind a proxy.
         let is_backend = |one: &Service| {
             let mut users = all
@@ -160,11 +156,7 @@ impl Translation<'_> {
             [only] => return Some(site(only, None)),
             _ => {}
         }
-        let is_running = self
-            .source
-            .compose
-            .existing
-            .is_some_and(|one| !one.types.is_empty());
+        let is_running = self.source.running_types().next().is_some();
         let choices = if candidates.is_empty() {
             &all
         } else {

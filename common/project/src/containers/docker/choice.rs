@@ -1,6 +1,6 @@
 //! Finds a project's Dockerfile for production, with its context and its stage.
 
-use super::{FILE, built_file, is_for_development, read};
+use super::{FILE, chosen_file, is_for_development, read};
 
 use crate::{Approach, Rule, Source, Unknown, application_directories};
 
@@ -12,7 +12,7 @@ pub(crate) const DEVELOPMENT: &str =
 /// Words that mark a file or a stage as meant for production.
 pub(crate) const PRODUCTION: &str = "prod production";
 /// Words in the paths of helper images, samples, templates and texts about Dockerfiles.
-const UNRELATED: &str = "base builder doc dockerignore docs example examples fixtures gitpod j2 local md template templates";
+pub(crate) const UNRELATED: &str = "base builder doc dockerignore docs example examples fixtures gitpod j2 local md template templates";
 
 /// True if a text has one of the words in a list, in any letter case.
 pub(crate) fn has_word(text: &str, list: &str) -> bool {
@@ -30,7 +30,7 @@ pub(crate) fn all<'a>(source: &Source<'a>) -> Vec<&'a str> {
     paths
 }
 
-/// The Dockerfiles that fit equally well; empty if only the usual file counts. Fails if `--dockerfile` finds none.
+/// The Dockerfiles that fit equally well; empty if only the usual file counts. Fails if the flag names no file.
 pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
     if let Some(path) = source.dockerfile.filter(|path| !path.is_empty()) {
         let is_inside = !path.starts_with('/') && !path.contains("../");
@@ -43,8 +43,7 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
     }
     let is_needed = source.dockerfile.is_some() && !source.has(FILE);
     let is_image = matches!(source.approach, Approach::Best | Approach::Dockerfile);
-    let is_open = is_image && source.follows(Rule::ContainerFiles);
-    if built_file(source) != FILE || !(is_needed || is_open) {
+    if !is_image || !source.follows(Rule::ContainerFiles) || chosen_file(source).is_some() {
         return Ok(Vec::new());
     }
     let rank = |path: &&str| {
@@ -57,9 +56,6 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
     let mut paths = all(source);
     let best = paths.iter().map(rank).max();
     paths.retain(|path| best.is_some_and(|best| best == rank(path) && (is_needed || best.0)));
-    if paths.is_empty() && is_needed {
-        return Err(Unknown("the project has no Dockerfile for production: name a file with --dockerfile=PATH, or leave the flag out".to_owned()));
-    }
     Ok(paths)
 }
 

@@ -25,6 +25,7 @@ const LOCKS: [(&str, &str); 6] = [
 ];
 
 /// A package manager.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct PackageManager {
     /// The name of its program.
     pub(super) name: &'static str,
@@ -35,6 +36,8 @@ pub(crate) struct PackageManager {
     is_installed: bool,
     /// True to cope with a lock file that is out of date, or that git ignores.
     is_tolerant: bool,
+    /// True if npm only runs again after a conflict.
+    checks_failure: bool,
     /// True for a workspace of pnpm.
     is_workspace: bool,
 }
@@ -57,13 +60,8 @@ impl PackageManager {
         let needs_toolchain = name != NPM || declared.is_some();
         let (version, reason) =
             declared.unwrap_or_else(|| (implied.to_owned(), lock.unwrap_or(FILE)));
-        let has_toolchain = needs_toolchain
-            && toolchain::add(
-                source,
-                draft,
-                name,
-                (Some((version.clone(), reason)), reason),
-            );
+        let request = (Some((version.clone(), reason)), reason);
+        let has_toolchain = needs_toolchain && toolchain::add(source, draft, name, request);
         if has_toolchain {
             draft.package_manager = name;
         }
@@ -80,6 +78,7 @@ impl PackageManager {
             version,
             is_installed: has_toolchain || name == NPM,
             is_tolerant: source.follows(Rule::TolerantInstall),
+            checks_failure: source.follows(Rule::RetryOnlyConflicts),
             is_workspace,
         }
     }
@@ -142,7 +141,11 @@ impl PackageManager {
     /// Makes npm try again without peer dependencies. Developers install with that option when those conflict.
     fn with_fallback(&self, arguments: &str) -> String {
         let command = self.command(arguments);
-        if self.name == NPM && self.is_tolerant {
+        if self.name == NPM && self.checks_failure {
+            format!(
+                r#"bash -o pipefail -c 'log=$(mktemp); {command} 2>&1 | tee "$log" || {{ grep -qE "E(RESOLVE|USAGE)$" "$log" && {command} --legacy-peer-deps; }}'"#
+            )
+        } else if self.name == NPM && self.is_tolerant {
             format!("sh -c '{command} || {command} --legacy-peer-deps'")
         } else {
             command
@@ -183,12 +186,7 @@ fn choose(
     Option<Declared<'static>>,
 ) {
     let locks = || LOCKS.into_iter().filter(|(file, _)| source.has(file));
-    let known = |name: &str| {
-        LOCKS
-            .into_iter()
-            .map(|(_, known)| known)
-            .find(|known| *known == name)
-    };
+    let known = |name: &str| Some(LOCKS.iter().find(|(_, known)| *known == name)?.1);
     let named = package_manager(package).and_then(|(name, version)| Some((known(name)?, version)));
     // Lock files of another manager are often left over.
     let lock = locks().find(|(_, name)| named.is_some_and(|(named, _)| named == *name));
@@ -243,11 +241,8 @@ fn package_manager(package: &Value) -> Option<(&str, Option<&str>)> {
 
 /// The version of a tool in its own file, in the project's list of tools, or under `engines`.
 fn version_of(source: &Source<'_>, package: &Value, name: &str) -> Option<Declared<'static>> {
-    let listed = declared::first(
-        source,
-        name,
-        if name == BUN { &[".bun-version"] } else { &[] },
-    );
+    let files: &[&str] = if name == BUN { &[".bun-version"] } else { &[] };
+    let listed = declared::first(source, name, files);
     let engine = package
         .pointer(&format!("/engines/{name}"))
         .and_then(Value::as_str);

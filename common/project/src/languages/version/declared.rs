@@ -5,7 +5,7 @@ use common::suggestions::VERSIONS;
 use common::toolchain::{ANY, range};
 
 use crate::pattern::{capture, pattern};
-use crate::plan::rules::Rule;
+use crate::plan::{draft::Draft, rules::Rule};
 use crate::platforms::document::Declaration;
 use crate::{Source, toml_text};
 
@@ -86,6 +86,23 @@ pub(crate) fn first<'a>(
         .chain(in_own_files(source, files))
         .chain(in_shared_files(source, tool))
         .next()
+}
+
+/// Names a version that only the rules for new applications would read.
+pub(super) fn warn_if_ignored(source: &Source<'_>, tool: &str, files: &[&str], draft: &mut Draft) {
+    let existing = Some(&crate::Existing::default());
+    if let Some((version, file)) = first(
+        &Source {
+            existing,
+            ..*source
+        },
+        tool,
+        files,
+    ) && first(source, tool, files).is_none_or(|(used, _)| used != version)
+        && in_setting(source, tool).is_none()
+    {
+        draft.warn(format!("{file}: {tool} {version:.40} is ignored, because the application keeps the rules of its first deployment: `pm env set APP {VERSIONS}={tool}@VERSION` chooses a version"));
+    }
 }
 
 /// `nodejs 20.1.0` of `asdf`; `node = "20"`, `node = ["20", "18"]` or `node = { version = "20" }` of `mise`.

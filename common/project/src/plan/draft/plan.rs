@@ -14,16 +14,9 @@ impl Draft {
     /// The conclusions, the warnings and the notices.
     pub(super) fn plan(&self) -> Vec<PlanItem> {
         let mut plan = self.concluded_items();
-        plan.extend(
-            self.warnings
-                .iter()
-                .map(|text| PlanItem::warning(with_name(text, &self.name))),
-        );
-        plan.extend(
-            self.notices
-                .iter()
-                .map(|text| PlanItem::notice(with_name(text, &self.name))),
-        );
+        let named = |text: &String| with_name(text, &self.name);
+        plan.extend(self.warnings.iter().map(named).map(PlanItem::warning));
+        plan.extend(self.notices.iter().map(named).map(PlanItem::notice));
         plan
     }
 
@@ -41,24 +34,16 @@ impl Draft {
         let has_toolchain = |plugin| {
             Tool::of_runtime(plugin).is_some_and(|tool| self.tools.contains_key(tool.name))
         };
-        if let Some(language) = self
-            .language
-            .as_ref()
-            .filter(|language| !has_toolchain(language.plugin))
+        if let Some(language) = &self.language
+            && !has_toolchain(language.plugin)
         {
             let name = language.plugin.rsplit('.').next().unwrap_or_default();
-            conclude(
-                PlanTopic::Language,
-                &language.reason,
-                format!("{name}, version {}", language.version),
-            );
+            let text = format!("{name}, version {}", language.version);
+            conclude(PlanTopic::Language, &language.reason, text);
         }
         for (name, reason) in &self.apt {
-            conclude(
-                PlanTopic::Build,
-                reason,
-                format!("the Debian package `{}`", name.trim_end_matches('?')),
-            );
+            let text = format!("the Debian package `{}`", name.trim_end_matches('?'));
+            conclude(PlanTopic::Build, reason, text);
         }
         for (commands, when) in [
             (&self.prepare, ""),
@@ -76,15 +61,9 @@ impl Draft {
         }
         for database in &self.databases {
             let title = service::database(database.plugin).map_or("", |known| known.title);
-            let version = database
-                .version
-                .map(|major| format!(" {major}"))
-                .unwrap_or_default();
-            conclude(
-                PlanTopic::Database,
-                &database.reason,
-                format!("`{}` is a {title}{version}", database.name),
-            );
+            let version = String::from_iter(database.version.map(|major| format!(" {major}")));
+            let text = format!("`{}` is a {title}{version}", database.name);
+            conclude(PlanTopic::Database, &database.reason, text);
         }
         for (path, reason) in &self.keep {
             conclude(PlanTopic::Files, reason, describe_kept(path, reason));
@@ -101,9 +80,11 @@ impl Command {
     fn describe(&self, when: &str) -> String {
         // The cache around a command that installs packages, and the preparation of its environment.
         let wrapper = pattern!(r"(?s)^cached .*? -- (?:bash -c '(.*)'|(.*))$");
-        let preamble = pattern!(r"^(python -m venv \.venv && |env NODE_ENV=development )");
+        let preamble = pattern!(
+            r"^python -m venv \.venv && |^env NODE_ENV=development (?:bash .*?; (.*) 2>&1 .*)?"
+        );
         let command = wrapper.replace(&self.text, "${1}${2}");
-        let command = preamble.replace(&command, "");
+        let command = preamble.replace(&command, "${1}");
         self.summary
             .map_or_else(|| format!("`{command}`{when}"), str::to_owned)
     }

@@ -76,8 +76,8 @@ fn equal_dockerfiles_are_a_choice_and_the_flag_is_never_ignored() {
         &["has no file gone"],
     );
     assert_has(
-        &detect(&[], "").unwrap_err().to_string(),
-        &["has no Dockerfile"],
+        &detect(&[], "").unwrap().notices().concat(),
+        &["--dockerfile is ignored"],
     );
 }
 
@@ -166,4 +166,86 @@ fn web_address_does_not_get_the_url_of_the_database() {
         &plan_for(&files, &deployed()),
         &["FILM_DB_URL is for a web address"],
     );
+}
+
+/// The plan or the refusal of a new application with a compose file in a folder.
+fn with_compose(file: &str, text: &str) -> String {
+    let files = [("Dockerfile", IMAGE), (file, text)];
+    match detect_with(&files, &[], Approach::Best, Some(&Existing::default())) {
+        Ok(project) => project.notices().concat() + &project.manifest,
+        Err(reason) => format!("refused: {reason}"),
+    }
+}
+
+#[test]
+fn broken_compose_file_is_refused_and_unread_parts_are_named() {
+    for (file, text, expected) in [
+        (
+            "ops/compose.yml",
+            "services: [",
+            "refused: ops/compose.yml:1",
+        ),
+        ("ops/compose.yml.off", "services: [", "!refused"),
+        ("ops/compose.yml.j2", "services: [", "!refused"),
+        ("ops/compose.yml", "include: [a.yml]", "`include` is not"),
+        ("ops/compose.yml", "web: {extends: a}", "`extends` is not"),
+        (
+            "ops/compose.yml",
+            "web: {build: ..}\ninit: {build: .., command: up, environment: [ROLE=a]}",
+            "its own ROLE",
+        ),
+    ] {
+        assert_has(&with_compose(file, text), &[expected]);
+    }
+}
+
+#[test]
+fn sample_passwords_and_open_logins_do_not_get_through() {
+    for (key, expected) in [
+        ("command: up --password hunter2", "refused"),
+        ("command: up ${PASSWORD:-hunter2}", "refused"),
+        ("command: up --password ${PASSWORD} now", "!refused"),
+        (
+            "environment: [ROOTPASS=hunter2, ROOT_PW=hunter2, REQUIRE_LOGIN=false]",
+            "REQUIRE_LOGIN, ROOTPASS, ROOT_PW",
+        ),
+    ] {
+        let plan = with_compose("ops/compose.yml", &format!("web:\n  build: ..\n  {key}"));
+
+        assert_has(&plan, &[expected, "!hunter2"]);
+    }
+}
+
+#[test]
+fn declared_dockerfile_beats_the_remembered_file() {
+    let existing = Existing {
+        dockerfile: Some("old".to_owned()),
+        ..deployed()
+    };
+    let fly = ("fly.toml", "[build]\ndockerfile = 'Dockerfile'");
+    let plan = |more: &[_]| {
+        let files = [more, &[("old", IMAGE), ("Dockerfile", IMAGE)]].concat();
+        new_plan(&files, &[], &existing)
+    };
+
+    assert_has(&plan(&[]), &[r#""dockerfile":"old""#]);
+    assert_has(&plan(&[fly]), &["build: {}"]);
+    assert_has(
+        &plan(&[fly, ("--dockerfile", "old")]),
+        &[r#""dockerfile":"old""#, "without --dockerfile"],
+    );
+}
+
+#[test]
+fn flag_without_a_path_does_not_turn_a_deployed_application_into_an_image() {
+    let files = [
+        PACKAGES,
+        APP,
+        ("ops/Dockerfile", IMAGE),
+        ("--dockerfile", ""),
+    ];
+
+    let project = detect_with(&files, &[], Approach::Dockerfile, Some(&deployed())).unwrap();
+
+    assert_has(&project.manifest, &["gunicorn"]);
 }

@@ -391,7 +391,11 @@ fn a_project_that_reads_no_port_gets_a_variable_for_it() {
     );
     check(
         &[("package.json", &package("pg", "")), server],
-        &["DB_PROD_HOST, DB_USER, PGPORT", "may need ADMIN_PASSWORD"],
+        &[
+            "DB_PROD_HOST, DB_USER, PGPORT",
+            "may need ADMIN_PASSWORD",
+            "pm env set My-shop ADMIN_PASSWORD",
+        ],
     );
     check(
         &[("package.json", &package("mysql2", "")), server],
@@ -425,4 +429,27 @@ fn an_application_from_before_plans_keeps_its_command() {
         let found = launch_command(&[("package.json", &json), ("server.js", "")]);
         assert!(found.contains(command), "{found}");
     }
+}
+
+/// X11
+#[test]
+fn deployed_application_is_warned_about_an_ignored_version() {
+    let files = [
+        ("package.json", "{}"),
+        ("index.js", ""),
+        ("mise.toml", "[tools.node]\nversion = '20'"),
+    ];
+
+    let plan = super::plan_for(&files, &super::first_plan());
+
+    super::assert_has(&plan, &["mise.toml: node 20 is ignored"]);
+}
+
+/// D16
+#[test]
+fn npm_runs_again_only_after_a_conflict() {
+    check(
+        &[("package.json", "{}"), ("index.js", "")],
+        &["E(RESOLVE|USAGE)", "package.json: `npm install`"],
+    );
 }
