@@ -16,6 +16,7 @@ use project::{
 };
 
 use crate::error::{CommandError, CommandResult};
+use crate::terminal::progress::write_stderr;
 
 #[cfg(test)]
 mod tests;
@@ -137,7 +138,7 @@ pub(crate) struct ApproachArguments {
     compose: bool,
     /// Build the Dockerfile, even if the project could run without an image. `=PATH` names it, relative to the project.
     #[arg(long, value_name = "PATH", num_args = 0..=1, require_equals = true, default_missing_value = "")]
-    pub(crate) dockerfile: Option<String>,
+    dockerfile: Option<String>,
     /// Translate the Dockerfile, or use the project's other files, instead of building an image.
     #[arg(long, conflicts_with_all = ["dockerfile", "compose", "public", "compose_profile"])]
     translate: bool,
@@ -178,6 +179,17 @@ impl ApproachArguments {
         }
     }
 
+    /// Refuses `--dockerfile=PATH` where it has no effect. Scripts may pass the flag without a path, so that only warns.
+    pub(crate) fn check_unused_dockerfile(&self, other: &str) -> CommandResult {
+        let reason = format!("--dockerfile has no effect with {other}");
+        match self.dockerfile.as_deref() {
+            Some("") => write_stderr(&format!("warning: {reason}")),
+            Some(_) => return Err(CommandError::usage("deploy", reason)),
+            None => {}
+        }
+        Ok(())
+    }
+
     /// The same flags with the Dockerfile or the site that the user chooses on the terminal; none if there is no choice.
     pub(crate) fn ask(&self, open: &ComposeSettings, action: &str) -> CommandResult<Option<Self>> {
         let mut flags = self.clone();
@@ -207,7 +219,7 @@ impl ApproachArguments {
 fn answer(question: &str, action: &str, reason: &str, next: String) -> CommandResult<String> {
     let mut answer = String::new();
     if io::stdin().is_terminal() && io::stderr().is_terminal() {
-        write!(io::stderr(), "{question}: ")
+        write!(io::stderr(), "{}: ", host::printable(question))
             .and_then(|()| io::stdin().read_line(&mut answer))
             .map_err(|error| CommandError::file(action, &error))?;
     }

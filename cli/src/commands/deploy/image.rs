@@ -41,11 +41,9 @@ pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Optio
         return Err(CommandError::usage("deploy", reason)
             .next("for a project, write `port`, `volumes` or `auto_update` in its manifest"));
     }
-    let has_no_source = arguments.rebuild || arguments.pull || arguments.update_tools;
-    if arguments.approach.dockerfile.is_some() && (reference.is_some() || has_no_source) {
-        let reason =
-            "--dockerfile cannot be used with an image, --rebuild, --pull or --update-tools";
-        return Err(CommandError::usage("deploy", reason));
+    if reference.is_some() || arguments.rebuild || arguments.pull || arguments.update_tools {
+        let other = "an image, --rebuild, --pull or --update-tools";
+        arguments.approach.check_unused_dockerfile(other)?;
     }
     Ok(reference)
 }

@@ -1,6 +1,8 @@
 //! Finds the manifest of a deployment. A project without one is read twice: first alone, to find its name and its
 //! faults, and then with what the cluster can run and how it has built the application so far.
 
+use std::path::Path;
+
 use common::api::runtimes::RuntimeView;
 use common::api::{ApplicationView, InstanceTypeView, runtimes};
 use common::application::image::Capability;
@@ -35,9 +37,9 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
     }
     let path = arguments.manifest.as_ref().unwrap_or(directory);
     if let Some(alias) = &arguments.alias
-        && arguments.approach.dockerfile.is_none()
         && (arguments.manifest.is_some() || manifest::find(action, directory)?.is_some())
     {
+        arguments.approach.check_unused_dockerfile("a manifest")?;
         return manifest::read(action, path, None)?.renamed(alias, action);
     }
     let name = arguments.name.as_ref();
@@ -47,15 +49,17 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         options.existing = None;
         manifest::detect(action, directory, name, options).map_err(|_| error)
     };
+    let has_manifest =
+        arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists();
     match arguments.approach.chosen() {
-        Some(_)
-            if arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists() =>
-        {
-            Err(CommandError::usage(
-                action,
-                "--compose, --public, --dockerfile and --translate are for projects without a manifest",
-            ))
+        Some(Approach::Dockerfile) if has_manifest => {
+            arguments.approach.check_unused_dockerfile("a manifest")?;
+            manifest::read(action, path, name)
         }
+        Some(_) if has_manifest => Err(CommandError::usage(
+            action,
+            "--compose, --public and --translate are for projects without a manifest",
+        )),
         Some(_) => manifest::detect(action, directory, name, arguments.approach.options())
             .or_else(retry_without_plan),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
@@ -104,18 +108,18 @@ pub(super) async fn fit_runtimes(
     let name = &manifest.checked.spec.application;
     let (mut existing, is_planned) =
         needs::existing(connection, name, before.as_ref(), &action).await?;
-    let approach = arguments
-        .approach
-        .chosen()
-        .unwrap_or_else(|| approach_of(before.as_ref()));
-    // A release shows the path of its Dockerfile as its image.
-    let types = types_of(before.as_ref()).unwrap_or_default();
-    let mut images = types.iter().filter_map(|spec| spec.image.as_deref());
-    let is_image = approach == Approach::Dockerfile;
-    let built = images.find(|path| is_image && manifest.path.join(path).is_file());
+    let chosen = arguments.approach.chosen();
+    let approach = chosen.unwrap_or_else(|| approach_of(before.as_ref()));
+    if matches!(approach, Approach::Best | Approach::Dockerfile) {
+        existing.dockerfile = dockerfile_of(before.as_ref(), &manifest.path);
+    }
+    // After a failed first deployment, only the usual file has to compete with the project's other files again.
+    let approach = match existing.dockerfile.as_deref() {
+        None | Some("Dockerfile") => approach,
+        Some(_) => Approach::Dockerfile,
+    };
     let toolchains = toolchains(&runtimes, before.as_ref());
     let detect = |flags: &ApproachArguments, existing: &Existing, available: &[_]| {
-        let named = flags.options().dockerfile;
         let options = RecognitionOptions {
             runtimes: &runtimes,
             toolchains: toolchains.map(|toolchains| Toolchains {
@@ -129,8 +133,7 @@ pub(super) async fn fit_runtimes(
                 follows_settings: support == ClusterSupport::Current,
                 ..flags.options().compose
             },
-            member: flags.member.as_deref(),
-            dockerfile: named.filter(|path| !path.is_empty()).or(built).or(named),
+            ..flags.options()
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
     };
@@ -194,6 +197,16 @@ fn types_of(application: Option<&ApplicationView>) -> Option<&[InstanceTypeView]
     Some(&all.find(|version| version.number == number)?.instance_types)
 }
 
+/// The Dockerfile of that release, or else of the last attempt. A release shows its path as its image.
+fn dockerfile_of(application: Option<&ApplicationView>, project: &Path) -> Option<String> {
+    let versions = application?.versions.iter();
+    let last = versions.max_by_key(|version| version.number)?;
+    let types = types_of(application).unwrap_or(&last.instance_types);
+    let mut images = types.iter().filter_map(|spec| spec.image.clone());
+    let is_compose = types.iter().any(|spec| spec.interpolates);
+    images.find(|path| !is_compose && project.join(path).is_file())
+}
+
 /// The way in which an application has been built so far.
 fn approach_of(application: Option<&ApplicationView>) -> Approach {
     let Some(types) = types_of(application) else {
@@ -207,5 +220,45 @@ fn approach_of(application: Option<&ApplicationView>) -> Approach {
         Approach::LanguageWithPort
     } else {
         Approach::Language
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, Command, FromArgMatches as _};
+
+    use super::*;
+    use crate::commands::deploy::image;
+
+    fn parse(words: &[&str]) -> DeployArguments {
+        let command = DeployArguments::augment_args(Command::new("deploy").no_binary_name(true));
+        DeployArguments::from_arg_matches(&command.try_get_matches_from(words).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn dockerfile_flag_takes_a_path_only_after_an_equals_sign() {
+        let (bare, named) = (
+            parse(&["--dockerfile", "shop"]),
+            parse(&["--dockerfile=./ops/live"]),
+        );
+
+        assert_eq!(bare.directory, Path::new("shop"));
+        assert_eq!(bare.approach.options().dockerfile, Some(""));
+        assert_eq!(named.approach.options().dockerfile, Some("ops/live"));
+    }
+
+    #[test]
+    fn dockerfile_flag_without_effect_is_refused_only_with_a_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = project::from_image("shop", "nginx:1", None).manifest;
+        std::fs::write(directory.path().join(manifest::MANIFEST_FILE), text).unwrap();
+
+        for (flag, is_accepted) in [("--dockerfile", true), ("--dockerfile=live", false)] {
+            let with_manifest = parse(&[flag, directory.path().to_str().unwrap()]);
+            let with_rebuild = parse(&[flag, "--rebuild"]);
+
+            assert_eq!(read_manifest(&with_manifest).is_ok(), is_accepted);
+            assert_eq!(image::from_arguments(&with_rebuild).is_ok(), is_accepted);
+        }
     }
 }
