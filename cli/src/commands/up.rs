@@ -170,8 +170,10 @@ async fn set_up(
             let is_complete = restore.recover_data(connection).await?;
             revoke_restore_tokens(&login).await?;
             // This comes last, because the command can be repeated only until then.
-            for server in servers.iter().filter(|_| is_complete) {
-                server.run_step::<()>(&Step::EndRestore)?;
+            if is_complete {
+                for server in &*servers {
+                    server.run_step::<()>(&Step::EndRestore)?;
+                }
             }
             is_complete
         }

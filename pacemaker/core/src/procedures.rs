@@ -122,7 +122,9 @@ impl Transition<'_> {
             })
         });
         let has_advanced = result.is_ok() || self.state.counters.job != last_job;
-        if let Some((id, _)) = self.target_of(job).filter(|_| has_advanced) {
+        if let Some((id, _)) = self.target_of(job)
+            && has_advanced
+        {
             self.settle(id);
             self.end_resuming(id);
             self.settle_data_jobs();
@@ -185,13 +187,11 @@ impl Transition<'_> {
                 record.job.parts.push(part);
             }
         }
-        let id = self
-            .state
-            .job(job)
-            .map(|job| job.application)
-            .filter(|_| procedure.is_exclusive());
+        let id = self.state.job(job).map(|job| job.application);
         // Waiting is no change of the application, so the planner is not woken.
-        if let Some(application) = id.and_then(|id| self.state.applications.get_mut(&id)) {
+        if let Some(application) = id.and_then(|id| self.state.applications.get_mut(&id))
+            && procedure.is_exclusive()
+        {
             application.procedure = Some(job);
         }
         self.state.procedures.insert(job, procedure);

@@ -51,7 +51,9 @@ impl BackupRunner {
             self.feed_backup((due, tried), &["restore"], backup).await?;
             return Ok(None);
         }
-        if let Some(backup) = backup.filter(|_| matches!(due.order.kind, OrderKind::Copy { .. })) {
+        if let Some(backup) = backup
+            && matches!(due.order.kind, OrderKind::Copy { .. })
+        {
             self.load((due, tried), &transfer, backup).await?;
             let size = backup.restored_size.unwrap_or(backup.content.size);
             return Ok(Some(replaced_object(size, keep, false)));

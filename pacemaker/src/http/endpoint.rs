@@ -61,7 +61,7 @@ pub(crate) struct EndpointDeclaration {
 }
 
 impl EndpointDeclaration {
-    /// How protection applies to it. If no one has said that, it waits for an approver.
+    /// Its policy for protected applications. By default, a request waits for an approver.
     pub(crate) fn policy(&self) -> Policy {
         Policy::declared(self.method, self.path, self.access)
             .unwrap_or(Policy::Waits(Subject::Cluster))

@@ -18,7 +18,7 @@ pub(super) async fn explain(
     name: &ApplicationName,
     error: CommandError,
 ) -> CommandError {
-    let Some(job) = error.job.filter(|_| error.code == code::JOB_FAILED) else {
+    let (Some(job), true) = (error.job, error.code == code::JOB_FAILED) else {
         return error;
     };
     let Ok(view) = connection.application(name).await else {

@@ -293,9 +293,9 @@ fn is_generated(file: &Path) -> bool {
     let is_below = |names: &[&str]| file.iter().any(|name| is_one_of(Some(name), names));
     let is_code = is_one_of(file.extension(), &GENERATED_FILES);
     if is_one_of(file.extension(), &DISPOSABLE_FILES)
-|| is_one_of(file.file_name(), &["pid"])
-// A rotated log.
-|| is_one_of(file.with_extension("").extension(), &["log"])
+        || is_one_of(file.file_name(), &["pid"])
+        // A rotated log.
+        || is_one_of(file.with_extension("").extension(), &["log"])
         || is_one_of(file.file_name(), &GENERATED_INDEXES)
     {
         true

@@ -15,10 +15,10 @@ impl State {
     /// The machine or server without which an order cannot proceed, and what to do about it.
     #[must_use]
     pub fn blocker_of(&self, due: &DueBackup) -> Option<String> {
-        let application = self
-            .applications
-            .get(&due.application)
-            .filter(|_| !matches!(due.order.kind, OrderKind::Adopt(_)))?;
+        if matches!(due.order.kind, OrderKind::Adopt(_)) {
+            return None;
+        }
+        let application = self.applications.get(&due.application)?;
         if let Some(moves) = due.order.moves() {
             let silent = [moves.from, moves.to]
                 .into_iter()

@@ -81,9 +81,9 @@ impl ReleaseChange<'_> {
                 .iter()
                 .map(|_| "maintenance stays on, so visitors do not get the new release".to_owned()),
         );
-        notes.extend(state.describe_stopped(application).filter(|_| {
-            !state.transfers.contains_key(&application.id) && application.procedure.is_none()
-        }));
+        if !state.transfers.contains_key(&application.id) && application.procedure.is_none() {
+            notes.extend(state.describe_stopped(application));
+        }
         let mut effects: Vec<_> = notes
             .into_iter()
             .map(|text| Effect::note(text, None))

@@ -48,10 +48,10 @@ impl State {
             .stopped
             .take_if(|stopped| *stopped >= Stopped::Publishing);
         // Code that has been deployed cannot be taken away again.
-        let release = application
-            .current_version()
-            .filter(|_| wanted.code.is_none());
-        release.into_iter().fold(wanted, Definition::rolled_back)
+        match application.current_version() {
+            Some(release) if wanted.code.is_none() => wanted.rolled_back(release),
+            _ => wanted,
+        }
     }
 
     /// The release that runs a definition; none if the current one does. Nothing of today's workspace is added to it.

@@ -97,8 +97,9 @@ impl State {
 
     /// The same for one of its releases.
     pub(crate) fn has_no_writers(&self, version: &Version) -> bool {
-        self.instances_of(version).all(|one| {
-            !one.wants_process() && (has_no_process(one.seen.state) || is_silent(self, one))
+        self.instances_of(version).all(|instance| {
+            !instance.wants_process()
+                && (has_no_process(instance.seen.state) || is_silent(self, instance))
         })
     }
 

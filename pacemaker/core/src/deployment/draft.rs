@@ -205,7 +205,7 @@ impl<'a> Draft<'a> {
             .observation
             .clone()
             .or_else(|| is_planned.then(Observation::default));
-        observation.filter(|_| is_possible)
+        if is_possible { observation } else { None }
     }
 
     fn release(&self) -> Deploy {

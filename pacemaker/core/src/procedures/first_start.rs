@@ -124,11 +124,10 @@ impl ContinueFirstStart {
                 } = outcome
                 {
                     change.retarget(self.job, version);
-                    let cost = change
-                        .state
-                        .cost_of_keeping(application)
-                        .filter(|_| command.wanted.keep != command.before.keep);
-                    change.add_findings(self.job, &Vec::from_iter(cost.map(PlanItem::notice)));
+                    if command.wanted.keep != command.before.keep {
+                        let cost = change.state.cost_of_keeping(application);
+                        change.add_findings(self.job, &Vec::from_iter(cost.map(PlanItem::notice)));
+                    }
                 }
                 Progress::Continued
             }

@@ -114,7 +114,9 @@ impl MakePoint {
         if protection.definition_at(number) != Some(&definition) {
             protection.definitions.insert(number, definition);
         }
-        if let Some(accepted) = protection.accepted.as_mut().filter(|_| !point.is_setting) {
+        if let Some(accepted) = protection.accepted.as_mut()
+            && !point.is_setting
+        {
             *accepted = uncovered;
         }
         protection
@@ -136,8 +138,11 @@ impl Transition<'_> {
 
     /// Drops the points that are older than a week, with the definitions and packages that only they have.
     pub(crate) fn expire_points(&mut self, id: ApplicationId) {
-        let (now, has_feature) = (self.now(), self.state.supports(Feature::WholePoints));
-        let application = self.state.applications.get_mut(&id).filter(|_| has_feature);
+        if !self.state.supports(Feature::WholePoints) {
+            return;
+        }
+        let now = self.now();
+        let application = self.state.applications.get_mut(&id);
         let Some(protection) = application.and_then(|application| application.protection.as_mut())
         else {
             return;

@@ -380,8 +380,9 @@ impl Application {
 
     /// The definition that one of its points owns.
     pub(crate) fn definition_of_point(&self, point: &ReturnPoint) -> Option<&Definition> {
-        let protection = self.protection.as_ref().filter(|_| point.has_definition)?;
-        Some(&protection.definition_at(point.number)?.definition)
+        let protection = self.protection.as_ref()?;
+        let stored = protection.definition_at(point.number)?;
+        point.has_definition.then_some(&stored.definition)
     }
 
     /// True if no one-off command, cron or work on its data is in progress.

@@ -188,8 +188,8 @@ impl Guard {
         let own_key = own_key.or_else(|| is_stream.then(|| repetition.key.clone()));
         let id = Digest::of(format!("{} {own_key:?}", repetition.fingerprint).as_bytes());
         let makers = self.point_makers(request, caller, &mut needs, &id).await;
-        for maker in makers.iter().filter(|_| !is_approved) {
-            if let Some(reason) = maker.reason_to_wait() {
+        for maker in &makers {
+            if !is_approved && let Some(reason) = maker.reason_to_wait() {
                 needs.wait_because(maker.request.application, reason);
             }
         }

@@ -92,9 +92,9 @@ impl PointMaker<'_> {
             if !plan.is_possible() || gap.is_some() && !is_approved {
                 return Ok(PointOutcome { messages, gap });
             }
-            let waits = plan.busy.as_ref().filter(|_| plan.to_back_up.is_empty());
-            if let Some(service) =
-                waits.filter(|_| Instant::now() < next_note || !self.owns_definition())
+            if let Some(service) = &plan.busy
+                && plan.to_back_up.is_empty()
+                && (Instant::now() < next_note || !self.owns_definition())
             {
                 let until = if self.owns_definition() {
                     deadline.min(next_note)

@@ -227,8 +227,8 @@ impl State {
         service: &ServiceName,
         to: Timestamp,
     ) -> Option<u64> {
-        let recovery = self.backups_of(id, service)?.archive.recovery.as_ref()?;
-        let number = recovery.backup.filter(|_| recovery.to == to)?;
+        let recovery = self.backups_of(id, service)?.archive.recovery.as_ref();
+        let number = recovery.filter(|recovery| recovery.to == to)?.backup?;
         self.backup(id, service, Some(number))
             .ok()
             .map(|backup| backup.number)

@@ -173,7 +173,9 @@ impl Transition<'_> {
             self.submit_order(id, &service, order);
         }
         // The backups of a point have no set of their own.
-        if let Some(application) = self.application(id).filter(|_| number > 0) {
+        if let Some(application) = self.application(id)
+            && number > 0
+        {
             let last = application.last_set.get_or_insert_default();
             *last = LastSet {
                 number: last.number.max(number),

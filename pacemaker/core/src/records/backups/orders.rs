@@ -16,7 +16,7 @@ pub struct BackupOrder {
     pub order: u64,
     /// The action.
     pub kind: OrderKind,
-    /// Who requested it.
+    /// The user or token that requested it.
     pub by: Option<String>,
     /// The set that it makes or restores.
     pub set: Option<BackupSet>,
