@@ -174,9 +174,19 @@ fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
     ends.map(str::to_lowercase).collect()
 }
 
+/// True for a read-only mount, in the short or the long syntax.
+fn is_read_only(mount: &Node) -> bool {
+    let options = mount.text().and_then(|short| short.splitn(3, ':').nth(2));
+    options.is_some_and(|options| has_word(options, "ro"))
+        || text(mount, "read_only").is_some_and(|flag| has_word(&flag, "true"))
+}
+
 /// True if a service mounts the source, or has a stage, a server or an environment for development.
 fn is_for_development(file: &str, service: &Node) -> bool {
+    // A server that runs from its checkout mounts it read-only, and starts again after a reboot.
+    let restarts = text(service, "restart").is_some_and(|when| has_word(&when, "always unless"));
     let mounts = service.one_or_more("volumes");
+    let mounts = mounts.filter(|mount| !(restarts && is_read_only(mount)));
     let mounts = mounts.filter_map(super::mounts::source_of);
     let mut paths = mounts.filter_map(|mount| beside(file, mount.split(':').next()?));
     let mut modes = filled(service.get("environment"), &Values::new());

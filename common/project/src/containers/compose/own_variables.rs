@@ -17,6 +17,8 @@ pub(super) const UNKNOWN: char = '\0';
 const PLACEHOLDERS: &str = "127 change changeme example localhost replace xxx your yourdomain";
 /// Words in the names of secrets that no other server must know.
 const OWN_SECRETS: &str = "admin encryption jwt salt secret session superuser";
+/// Beginnings of the names for the application's own address, unlike `MAIL_` or `COOKIE_`.
+const OWN_PREFIXES: [&str; 6] = ["", "APP_", "BASE_", "PUBLIC_", "SERVER_", "SITE_"];
 /// The endings of an env file and of its samples.
 const ENDINGS: [&str; 5] = ["", ".example", ".sample", ".template", ".dist"];
 
@@ -89,6 +91,17 @@ pub(super) fn is_usable(name: &str, value: &str) -> bool {
     !skips_login && (is_off || !(value.is_empty() || is_secret || is_sample || is_unsafe))
 }
 
+/// The application's address, in the form of the sample that a variable such as `DOMAIN` has for it.
+fn own_address(name: &str, sample: &str) -> Option<&'static str> {
+    let prefix = name.trim_end_matches("_NAME").strip_suffix("DOMAIN")?;
+    let (host, address) = match sample.split_once("://") {
+        Some((_, host)) => (host, "${{app.url}}"),
+        None => (sample, "${{app.hostname}}"),
+    };
+    let is_sample = has_word(host, PLACEHOLDERS) && !host.contains([UNKNOWN, '/', '[']);
+    (is_sample && OWN_PREFIXES.contains(&prefix)).then_some(address)
+}
+
 /// Keeps the values that suit production, generates the application's own secrets, and names the remaining variables.
 pub(super) fn adapt(
     source: &Source<'_>,
@@ -107,6 +120,9 @@ pub(super) fn adapt(
         let is_own = has_word(&name, "secret") || !value.is_empty() && has_word(&name, OWN_SECRETS);
         if !value.contains(UNKNOWN) && (is_fit || is_stored || is_below(&value, &local)) {
             values.insert(name, value.replace(&local, "${{app.url}}"));
+        } else if let Some(address) = own_address(&name, &value) {
+            draft.guess(reason, &format!("{name} is `{address}`"));
+            values.insert(name, address.to_owned());
         } else if let (true, Some(_), Some(app)) = (is_own, format_for(&name), source.existing) {
             // Ciphers refuse a longer key, and frameworks a shorter secret.
             let length = if name.contains("ENCRYPTION") { 32 } else { 64 };

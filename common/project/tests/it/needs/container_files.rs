@@ -249,3 +249,44 @@ fn flag_without_a_path_does_not_turn_a_deployed_application_into_an_image() {
 
     assert_has(&project.manifest, &["gunicorn"]);
 }
+
+/// Checks the plan for a compose file whose only service builds the project, and has these keys.
+#[track_caller]
+fn check_service(keys: &str, expected: &[&str]) {
+    let compose = format!("services:\n  site: {{build: ., {keys}}}\n");
+    let files = [
+        PACKAGES,
+        APP,
+        ("Dockerfile", IMAGE),
+        ("compose.yml", &compose),
+    ];
+    check_new(&files, expected);
+}
+
+#[test]
+fn server_that_mounts_its_checkout_read_only_keeps_its_variables() {
+    let long = "{type: bind, source: ., target: /opt/ledger, read_only: true}";
+    for (restart, mount, expected) in [
+        ("always", "'.:/opt/ledger:ro,z'", "BEHIND_PROXY"),
+        ("unless-stopped", long, "BEHIND_PROXY"),
+        ("always", "'.:/opt/ro'", "!BEHIND_PROXY"),
+        ("on-failure", "'.:/opt/ledger:ro'", "!BEHIND_PROXY"),
+    ] {
+        let keys = format!("restart: {restart}, volumes: [{mount}], environment: [BEHIND_PROXY=1]");
+        check_service(&keys, &[expected]);
+    }
+}
+
+#[test]
+fn sample_for_the_own_domain_becomes_the_address_of_the_application() {
+    check_service(
+        "environment: ['DOMAIN=${DOMAIN:-ledger.example.com}', 'APP_DOMAIN=https://example.org', \
+         MAIL_DOMAIN=example.com, SITE_DOMAIN=books.internal]",
+        &[
+            r#" DOMAIN: "${{app.hostname}}""#,
+            r#"APP_DOMAIN: "${{app.url}}""#,
+            r#"SITE_DOMAIN: "books.internal""#,
+            "!MAIL_DOMAIN:",
+        ],
+    );
+}
