@@ -91,6 +91,9 @@ impl Dependencies {
             for found in requirement.captures_iter(&text) {
                 let text = |group| found.get(group).map_or("", |text| text.as_str());
                 all.insert(text(1), &file, text(3));
+                if text(1).starts_with("psycopg2") && source.follows(Rule::PostgresClients) {
+                    all.insert("psycopg2", &file, "");
+                }
                 for extra in text(2).split(',') {
                     all.insert(extra.trim(), &file, "");
                 }

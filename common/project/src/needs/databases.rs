@@ -268,18 +268,19 @@ fn add_implicit(
     django: Option<&Settings>,
     env: &mut BTreeMap<String, String>,
 ) -> bool {
+    // The name can be in a table, where it is not recognized as a variable.
+    let mut texts = survey.code.0.iter().map(|file| &file.text);
+    let names_host = survey.source.follows(Rule::PostgresClients)
+        && !survey.packages.has(SQL[1].drivers)
+        && !survey.existing.variables.contains_key("PGHOST")
+        && texts.any(|text| text.contains("PGHOST"));
+    let bare_client = pattern!(r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)");
     if survey.language == runtime::RUBY && survey.packages.has("mysql2|trilogy") {
         env.insert(
             "DATABASE_URL".to_owned(),
             url_template(survey, &SQL[1], None),
         );
-    } else if survey
-        .code
-        .find(pattern!(
-            r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)"
-        ))
-        .is_some()
-    {
+    } else if names_host || survey.code.find(bare_client).is_some() {
         let parts = [
             ("PGHOST", "hostname"),
             ("PGPORT", "port"),

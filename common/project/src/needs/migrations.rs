@@ -9,7 +9,10 @@ use crate::languages::frameworks::{Migration, Used};
 use crate::languages::node;
 use crate::pattern::{capture, compile, pattern};
 use crate::plan::draft::{Command, Draft, Program};
+use crate::plan::rules::Rule;
 
+/// The path of a project's own script for migrations.
+const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
 /// Runs the file in its argument if the database has no tables. Such files often drop tables first.
 const ONCE: &str = r#"node -e '(async file => { const client = new (require("pg").Client)(process.env.DATABASE_URL); await client.connect(); if (!(await client.query("select from pg_tables where schemaname = current_schema")).rowCount) file.endsWith(".sql") ? await client.query(fs.readFileSync(file, "utf8")) : child_process.execFileSync("node", [file], {stdio: "inherit"}); process.exit() })(process.argv[1])'"#;
 
@@ -24,13 +27,11 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         .frameworks
         .iter()
         .find_map(|used| Some((used, used.framework.migration?)));
-    let same = compile(tool.map_or(
-        r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)",
-        |(_, migration)| migration.same,
-    ));
+    let same = compile(tool.map_or(OWN_SCRIPT, |(_, migration)| migration.same));
+    let (own, accepts_own) = (compile(OWN_SCRIPT), survey.source.follows(Rule::OwnStart));
     if start_commands(survey, &package, draft)
         .iter()
-        .any(|text| same.is_match(text))
+        .any(|text| same.is_match(text) || accepts_own && own.is_match(text))
     {
         return;
     }

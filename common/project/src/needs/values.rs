@@ -77,6 +77,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             draft.warn(format!("{}: without {name}, the password is the one in the code: run `pm env set APP {name}`", variable.place));
         }
     }
+    warn_about_fixed_key(survey, variables, draft);
     if let Some(file) = examples(survey).next().filter(|_| !copied.is_empty()) {
         draft.explain(file, format!("its values are used for {}", list(&copied)));
     }
@@ -85,6 +86,19 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             "parts of the application may need {}: set a value with `pm env set APP {first}`",
             list(&unset)
         ));
+    }
+}
+
+/// Warns if Flask signs its sessions with a key from the code, and no variable is known to replace it.
+fn warn_about_fixed_key(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
+    let is_fixed = |line: &str| line.trim().replace('"', "'").starts_with("SECRET_KEY = '");
+    let mut names = variables.keys().chain(survey.existing.variables.keys());
+    let mut files = survey.code.0.iter();
+    if survey.uses("Flask").is_some()
+        && !names.any(|name| name.ends_with("SECRET_KEY"))
+        && let Some(file) = files.find(|file| file.text.lines().any(is_fixed))
+    {
+        draft.warn(format!("{} has a fixed SECRET_KEY, with which anyone who reads the code can forge a login: unless other settings replace it, read it from the variable SECRET_KEY", file.path));
     }
 }
 

@@ -62,6 +62,10 @@ pub(crate) enum Rule {
     VersionVariables,
     /// npm only runs again if peer dependencies can have caused its failure.
     RetryOnlyConflicts,
+    /// Variants of `psycopg2` are drivers, and code that names `PGHOST` gets the variables of PostgreSQL's clients.
+    PostgresClients,
+    /// The application in `wsgi.py` may have any name, and a start that runs a migration script needs no other.
+    OwnStart,
 }
 
 impl Rule {
@@ -93,6 +97,8 @@ impl Rule {
             | Self::KeepWebAddresses
             | Self::WholeDeclarations
             | Self::RetryOnlyConflicts
+            | Self::PostgresClients
+            | Self::OwnStart
             | Self::VersionVariables => Generation::Third,
         }
     }

@@ -4,6 +4,7 @@ mod container_files;
 mod declared;
 mod guesses;
 mod node;
+mod own_setup;
 mod platforms;
 mod results;
 mod workspaces;

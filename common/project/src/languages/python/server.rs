@@ -141,7 +141,13 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
         files.extend(nested.map(String::as_str));
     }
     files.into_iter().find_map(|file| {
-        let found = application(file, &source.text(file)?, packages.as_ref())?;
+        let text = source.text(file)?;
+        let found = application(file, &text, packages.as_ref()).or_else(|| {
+            let mut variables = text.lines().filter_map(assignment);
+            let (name, _) = variables.find(|(_, value)| value.starts_with("create_app("))?;
+            let is_entry = file.ends_with("wsgi.py") && source.follows(Rule::OwnStart);
+            is_entry.then(|| Application::Wsgi(name.to_owned()))
+        })?;
         Some((file, found))
     })
 }
