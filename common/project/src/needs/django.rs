@@ -58,7 +58,7 @@ impl Settings {
         let named = chosen.or_else(|| draft.env.get(VARIABLE)).cloned();
         let module = match named.filter(|module| chosen.is_some() || module.contains("prod")) {
             Some(module) => module,
-            None => default_module(survey, top)?,
+            None => default_module(survey, top, draft)?,
         };
         let files = load(survey, top, &module);
         let is_other = |file: &File| {
@@ -272,7 +272,7 @@ impl Settings {
 }
 
 /// The module for production: one with that name next to the default of `wsgi.py`, or else that default.
-fn default_module(survey: &Survey<'_>, top: &str) -> Option<String> {
+fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<String> {
     let named = survey
         .code
         .matches(pattern!(r#"DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+)"#));
@@ -311,10 +311,14 @@ fn default_module(survey: &Survey<'_>, top: &str) -> Option<String> {
             .find(pattern!(r"\bDATABASES\b"))
             .is_some()
     };
+    // An image chooses its settings itself. If each installation writes that module, the shared one has the variables.
+    let reads_base = draft.is_image() && survey.source.follows(Rule::SharedSettings);
+    let lacks_default = file_of(survey, top, &default).is_none();
     others
         .find(|module| file_of(survey, top, module).is_some())
         .or_else(|| {
             rest.map(|name| format!("{default}{name}"))
+                .chain((reads_base && lacks_default).then(|| format!("{parent}.base")))
                 .find(is_complete)
         })
         .or_else(|| Some(default.clone()))

@@ -66,6 +66,8 @@ pub(crate) enum Rule {
     PostgresClients,
     /// The application in `wsgi.py` may have any name, and a start that runs a migration script needs no other.
     OwnStart,
+    /// For an image, Django's `base.py` is read if the project lacks the settings that it names.
+    SharedSettings,
 }
 
 impl Rule {
@@ -94,6 +96,7 @@ impl Rule {
             | Self::CheckedPaths => Generation::Second,
             Self::BuiltDjangoSettings
             | Self::ContainerFiles
+            | Self::SharedSettings
             | Self::KeepWebAddresses
             | Self::WholeDeclarations
             | Self::RetryOnlyConflicts

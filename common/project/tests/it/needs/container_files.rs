@@ -290,3 +290,25 @@ fn sample_for_the_own_domain_becomes_the_address_of_the_application() {
         ],
     );
 }
+
+#[test]
+fn image_without_its_local_django_settings_gets_a_secret_key() {
+    let wsgi = "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings.local')\n";
+    let base = "SECRET_KEY = env('SECRET_KEY', 'known')\nDATABASES = {}\n";
+    let files = [
+        ("Dockerfile", IMAGE),
+        ("requirements.txt", "django"),
+        ("manage.py", "import django\n"),
+        ("shop/wsgi.py", wsgi),
+        ("shop/settings/base.py", base),
+    ];
+
+    check_new(
+        &files,
+        &[
+            "SECRET_KEY is a generated secret",
+            "!DJANGO_SETTINGS_MODULE",
+        ],
+    );
+    assert_has(&new_plan(&files, &[], &deployed()), &["!SECRET_KEY"]);
+}
