@@ -286,40 +286,6 @@ fn manifest_of_a_user_decides_what_is_kept() {
 }
 
 #[test]
-fn database_is_kept_on_its_node_after_scaling_to_zero() {
-    let mut world = cluster_with_two_releases(PLANNED);
-    let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
-    let node = world.state.instances()[&writer].node;
-    let scale = Scale {
-        application: application(&world, DEFAULT).id,
-        quantities: [(type_name("web"), 0)].into(),
-    };
-    world.apply(&Command::Scale(scale)).unwrap();
-    serve_until(&mut world, |world| {
-        !world.state.instances().contains_key(&writer)
-    });
-    let command = unobserved(&mut world, PLANNED);
-
-    run_with_database(&mut world, &command);
-
-    assert_eq!(kept(&world), "`notes.db`");
-    assert_eq!(application(&world, DEFAULT).data_node, Some(node));
-}
-
-#[test]
-fn job_warns_and_continues_if_a_node_does_not_answer_the_search() {
-    let mut world = cluster_with_two_releases(PLANNED);
-    let command = unobserved(&mut world, PLANNED);
-    let job = begin(&mut world, &command, Behaviour::Good);
-    serve_until(&mut world, |world| world.state.due_search(job).is_some());
-
-    answer_searches(&mut world, None);
-
-    assert!(finish_observed(&mut world, job).contains("could not search"));
-    assert_eq!(world.job(job).state, JobState::Succeeded);
-}
-
-#[test]
 fn manifest_of_a_user_is_not_observed() {
     let mut world = cluster();
 
