@@ -17,8 +17,8 @@ use rustix::fs::OFlags;
 
 use super::record::KeepRecord;
 use super::written::{
-    ENTRIES_MAX, REPORTED_MAX, has_only_data, is_disposable, is_new, is_one_of, kept_path,
-    list_entries, start_of, strip_sidecar_suffix, written_since,
+    ENTRIES_MAX, REPORTED_MAX, has_only_data, is_disposable, is_new, is_one_of, is_written,
+    kept_path, list_entries, start_of, strip_sidecar_suffix, written_since,
 };
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
@@ -78,7 +78,7 @@ pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
     let entries = searched_entries(directory);
     let files = entries.iter().filter_map(|(path, metadata)| {
         // A reader also writes to the shared memory, and creates an empty log.
-        let is_changed = metadata.modified().is_ok_and(|time| time > start)
+        let is_changed = is_written(directory, path, metadata, start)
             && metadata.len() > 0
             && !path.to_string_lossy().ends_with("-shm");
         let file = strip_sidecar_suffix(path);
@@ -128,7 +128,7 @@ pub(crate) fn check_no_lost_database(
     subject: &Subject,
 ) -> Result<(), Failure> {
     let mut files = written_since(directory, since).into_iter();
-    let lost = files.find(|(path, _)| has_header(directory, path));
+    let lost = files.find(|(path, _)| !is_temporary(path) && has_header(directory, path));
     lost.map_or(Ok(()), |(path, _)| {
         Err(lost_database(directory, &path, subject))
     })

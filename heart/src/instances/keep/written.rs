@@ -222,9 +222,22 @@ fn data_files(directory: &WorkDirectory, limit: usize) -> Vec<(PathBuf, Metadata
 pub(super) fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec<(PathBuf, u64)> {
     data_files(directory, ENTRIES_MAX)
         .into_iter()
-        .filter(|(_, metadata)| metadata.modified().is_ok_and(|time| time > since))
+        .filter(|(path, metadata)| is_written(directory, path, metadata, since))
         .map(|(path, metadata)| (strip_sidecar_suffix(&path), metadata.len()))
         .collect()
+}
+
+/// True if the content of a file has changed after a time. A `chown` also copies a file of the release to the layer.
+pub(super) fn is_written(
+    directory: &WorkDirectory,
+    path: &Path,
+    metadata: &Metadata,
+    since: SystemTime,
+) -> bool {
+    let shipped = directory.tree().join(path).symlink_metadata().ok();
+    let shipped = shipped.and_then(|file| Some((file.modified().ok()?, file.len())));
+    let modified = metadata.modified();
+    modified.is_ok_and(|time| time > since && shipped != Some((time, metadata.len())))
 }
 
 /// Removes the entries that are still those of the package from a list, and returns them. A layer has none. A database
