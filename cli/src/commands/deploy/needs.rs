@@ -79,7 +79,7 @@ pub(super) async fn existing(
         add_own(view, settings, &mut existing);
     }
     if let Some(chosen) = existing.variables.get(PLAN) {
-        generation = generation.and(Generation::parse(chosen));
+        generation = generation.and_then(|_| Generation::parse(chosen));
     }
     existing.generation = generation.unwrap_or(Generation::First);
     Ok((existing, generation.is_some()))

@@ -25,16 +25,9 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             && !of_platform.is_match(name)
             && !survey.existing.variables.contains_key(name)
     };
-    let of_framework = |name: &str| {
-        let mut all = survey.frameworks.iter().map(|used| used.framework);
-        all.any(|one| {
-            one.variables.iter().any(|(own, _)| *own == name)
-                || one.secrets.iter().any(|(own, _)| *own == name)
-        })
-    };
     for (name, variable) in variables
         .iter()
-        .filter(|(name, _)| is_open(name) && !of_framework(name))
+        .filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name))
     {
         if draft.databases.iter().any(|db| db.env.contains_key(name)) {
             continue;
@@ -87,6 +80,14 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             list(&unset)
         ));
     }
+}
+
+fn is_set_by_framework(survey: &Survey<'_>, name: &str) -> bool {
+    let mut frameworks = survey.frameworks.iter().map(|used| used.framework);
+    frameworks.any(|framework| {
+        framework.variables.iter().any(|(own, _)| *own == name)
+            || framework.secrets.iter().any(|(own, _)| *own == name)
+    })
 }
 
 /// Warns if Flask signs its sessions with a key from the code, and no variable is known to replace it.

@@ -455,7 +455,12 @@ impl Draft {
             let (keys, all) = (&mut process.keys, &self.restrictions);
             keys.extend(self.stop.clone().map(|stop| ("stop", stop)));
             if !process.is_worker {
-                keys.extend(all.get(&process.name).or(all.get(WEB)).cloned().flatten());
+                keys.extend(
+                    all.get(&process.name)
+                        .or_else(|| all.get(WEB))
+                        .cloned()
+                        .flatten(),
+                );
             }
         }
     }

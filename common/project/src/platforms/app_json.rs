@@ -75,7 +75,10 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 fn add_addons(root: &Declaration, draft: &mut Draft) {
     for addon in root.all("addons").iter().filter(|addon| addon.is_item) {
         let reason = &addon.place;
-        let plan = addon.text("").or(addon.text("plan")).unwrap_or_default();
+        let plan = addon
+            .text("")
+            .or_else(|| addon.text("plan"))
+            .unwrap_or_default();
         let product = plan.split(':').next().unwrap_or_default();
         if product == "scheduler" {
             draft.notice(format!("{reason}: the jobs of the add-on `scheduler` are not in the project: add them with `pm cron add APP`"));

@@ -45,7 +45,9 @@ pub(crate) struct Declaration {
 impl Declaration {
     /// Reads a file in the format of its extension. The error begins with the place of the fault.
     pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, String> {
-        let text = source.text(file).ok_or(format!("{file} cannot be read"))?;
+        let text = source
+            .text(file)
+            .ok_or_else(|| format!("{file} cannot be read"))?;
         if text.len() > FILE_MAX_BYTES {
             return Err(format!("{file} has over {FILE_MAX_BYTES} bytes"));
         }
@@ -75,7 +77,7 @@ impl Declaration {
             }
         }
         let root = top.children.pop().filter(|root| root.scalar.is_none());
-        root.ok_or(format!("{file} has no keys"))
+        root.ok_or_else(|| format!("{file} has no keys"))
     }
 
     /// Lets a reader add a file to a draft, and names the keys that it has not used.

@@ -68,7 +68,7 @@ fn plan(
         ..existing.clone()
     };
     let known = source.existing.or(source.compose.existing);
-    let existing = with_generation(known.unwrap_or(&Existing::default()));
+    let existing = with_generation(&known.cloned().unwrap_or_default());
     let of_compose = source.compose.existing.map(with_generation);
     let varied = Source {
         existing: generation.and(Some(&existing)),

@@ -67,8 +67,8 @@ impl OwnServices {
         draft.notice(format!("only the builds, commands, variables, databases and data volumes of {file} are used, and not its mounted files or other keys"));
         let read = |entry: &Entry| own_variables::read(source, file, &entry.value, draft);
         let all = Vec::from_iter(own.iter().map(read));
-        let pairs = all.iter().cloned().flatten();
-        let pairs = pairs.map(|(name, value)| (name, Some(value.replace(UNKNOWN, ""))));
+        let pairs = all.iter().flatten();
+        let pairs = pairs.map(|(name, value)| (name.clone(), Some(value.replace(UNKNOWN, ""))));
         add_other_images(source, (file, others, own), &[pairs.collect()], draft);
         let of_web = all.first().cloned().unwrap_or_default();
         for (entry, mut values) in own.iter().zip(all) {

@@ -165,7 +165,7 @@ pub(super) fn in_variables(source: &Source<'_>, tool: &str) -> Option<Declared<'
         owners.sort_by_key(|owner| owner.text("type") != Some("web"));
         let mut variables = owners.iter().flat_map(|owner| owner.all("envVars"));
         let found = variables.find(|variable| variable.text("key") == Some(&name));
-        let version = found.map_or(root.text(&of_nixpacks), |found| found.text("value"))?;
+        let version = found.map_or_else(|| root.text(&of_nixpacks), |found| found.text("value"))?;
         Some((version.to_owned(), file))
     })
 }

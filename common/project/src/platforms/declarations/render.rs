@@ -207,7 +207,9 @@ impl Blueprint<'_> {
             return;
         };
         variable.ignore("sync fromService.type");
-        let origin = variable.get("fromDatabase").or(variable.get("fromService"));
+        let origin = variable
+            .get("fromDatabase")
+            .or_else(|| variable.get("fromService"));
         let part = |key| origin.and_then(|origin| origin.text(key));
         let mut databases = draft.databases.iter_mut();
         let database = databases.find(|database| Some(database.name.as_str()) == part("name"));
