@@ -164,7 +164,13 @@ impl Shared {
     /// Adds a line to a job's log, which has `length` bytes. Not retried, because the line is not important enough.
     async fn write_to_log(&self, job: JobId, length: u64, line: String) {
         let line = bytes::Bytes::from(format!("{line}\n"));
-        if let Err(error) = self.client.append_job_log(job, length, line).await {
+        let append = |offset| self.client.append_job_log(job, offset, line.clone());
+        let appended = match append(length).await {
+            // The pacemaker has written to the log too, for example while a database started.
+            Ok(actual) if actual != length + line.len() as u64 => append(actual).await,
+            other => other,
+        };
+        if let Err(error) = appended {
             let error = host::error_chain(&error);
             tracing::debug!(%job, error, "could not add a notice to the log of a build");
         }

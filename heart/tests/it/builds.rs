@@ -277,6 +277,8 @@ async fn queued_build_logs_which_jobs_it_is_waiting_for() {
     )
     .await;
 
+    let earlier = b"services\n".to_vec();
+    node.pacemaker.memory().logs.insert(JobId(17), earlier);
     node.pacemaker.assign_builds(builds.to_vec());
     eventually(
         "the third waits",
@@ -289,7 +291,7 @@ async fn queued_build_logs_which_jobs_it_is_waiting_for() {
     wait_built(&node, 17).await;
     assert_eq!(
         log(17),
-        "waiting for 2 other builds on its node: jobs 1 and 14\nbegun\nits turn\n"
+        "services\nwaiting for 2 other builds on its node: jobs 1 and 14\nbegun\nits turn\n"
     );
 }
 
