@@ -63,6 +63,11 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     if values.is_empty() {
         return list(connection, name).await;
     }
+    if let Some(Some(command)) = values.get("command")
+        && has_literal_port(command)
+    {
+        connection.warn("the command runs without a shell, so `$PORT` is not replaced: write `%(port)d` instead");
+    }
     let request = SetRequest {
         instance_type: arguments.instance_type.clone(),
         image: values
@@ -88,6 +93,11 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     }
     suggest_retry(connection, name).await;
     Ok(())
+}
+
+/// True if a command names the port as plans and Procfiles do, but starts no shell that would replace it.
+fn has_literal_port(command: &str) -> bool {
+    (command.contains("$PORT") || command.contains("${PORT")) && !command.contains("sh -")
 }
 
 /// Prints the command that starts the newest code with the changed settings, if that code has never been current.
@@ -128,4 +138,17 @@ async fn list(connection: &Connection, name: &ApplicationName) -> CommandResult 
         });
         table(&["TYPE", "KEY", "VALUE"], rows)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_variable_needs_a_shell() {
+        assert!(has_literal_port("gunicorn -c site.py -b :$PORT shop"));
+        assert!(has_literal_port("serve --port ${PORT}"));
+        assert!(!has_literal_port("bash -c 'serve --port $PORT'"));
+        assert!(!has_literal_port("serve --port %(port)d"));
+    }
 }
