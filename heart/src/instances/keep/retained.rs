@@ -40,7 +40,7 @@ pub(super) struct RetainedInstance {
     pub(super) instance_type: Option<InstanceTypeName>,
     removed: SystemTime,
     bytes: u64,
-    /// Its databases and keys, which can only be told from the files of its release before the removal.
+    /// Its databases and keys. They are recorded before the removal, because finding them needs the release's files.
     #[serde(default)]
     data_paths: Vec<KeptPath>,
 }

@@ -109,7 +109,7 @@ impl State {
         version
     }
 
-    /// An instance and a node for the client of a service, which the current version may not use any more.
+    /// An instance and a node for the client of a service, even if the current version no longer uses that service.
     ///
     /// # Errors
     /// If there is no release, or no node that could run it.

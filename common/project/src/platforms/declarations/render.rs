@@ -83,7 +83,7 @@ fn restrict(service: &Declaration, name: &str, draft: &mut Draft) {
         let networks: Option<Vec<_>> = service.all("ipAllowList").into_iter().map(parse).collect();
         match networks {
             Some(networks) => key = ("access", json!({ "networks": networks })),
-            // An empty list admits nobody.
+            // An empty list blocks all visitors.
             None if first.children.is_empty() && first.text("").is_none() => {}
             None => return,
         }
