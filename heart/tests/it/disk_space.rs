@@ -27,6 +27,10 @@ impl SmallDiskNode {
         let mut node = Node::new().await;
         std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
         node.start().await;
+        // The tests compare the free space with what it was at first.
+        let reserve = node.data().join("reserve");
+        let is_reserved = || fs::metadata(&reserve).ok().filter(|file| file.len() > 0);
+        eventually("the heart has its reserve", is_reserved, String::new).await;
         Self { node, _disk: disk }
     }
 }
