@@ -180,7 +180,7 @@ fn add_reads(survey: &Survey<'_>, file: &File, all: &mut Variables) {
         )
     } else {
         pattern!(
-            r#"(?:\b|\$_)((?:environ|ENV)(?:\[|\.get\(|\.fetch\()|(?:get_?)?env\w*(?:\.\w+)?\(|config\()\s*['"]([A-Z][A-Z0-9_]+)['"]"#
+            r#"(?:\b|\$_)((?:environ|ENV)(?:\[|\.get\(|\.fetch\()|(?:get_?|get_from_|read_)?env\w*(?:\.\w+)?\(|config\()\s*['"]([A-Z][A-Z0-9_]+)['"]"#
         )
     };
     for found in file.matches(reads) {
@@ -201,7 +201,9 @@ fn add_reads(survey: &Survey<'_>, file: &File, all: &mut Variables) {
         } else {
             rest
         };
-        if form.contains("setdefault") || pattern!(r"^ *=[^=]").is_match(rest) {
+        let is_helper = form.starts_with("get_from_") || form.starts_with("read_");
+        let is_unknown = is_helper && !survey.source.follows(Rule::VariableHelpers);
+        if is_unknown || form.contains("setdefault") || pattern!(r"^ *=[^=]").is_match(rest) {
             continue;
         }
         let given = pattern!(r"\b(sub)?cast *= *[\w.]+(\([^)]*\))?|^[\s,]+|[\s,]+$")

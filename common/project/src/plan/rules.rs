@@ -65,9 +65,14 @@ pub(crate) enum Rule {
     /// Variants of `psycopg2` are drivers, and code that names `PGHOST` gets the variables of PostgreSQL's clients.
     PostgresClients,
     /// The application in `wsgi.py` may have any name, and a start that runs a migration script needs no other.
+    /// Gunicorn serves a Flask application that a script only imports and runs.
     OwnStart,
     /// For an image, Django's `base.py` is read if the project lacks the settings that it names.
     SharedSettings,
+    /// Functions such as `get_from_env` and `read_env` read variables.
+    VariableHelpers,
+    /// `python-ldap` gets the Debian packages that it is compiled with.
+    LdapHeaders,
 }
 
 impl Rule {
@@ -102,6 +107,8 @@ impl Rule {
             | Self::RetryOnlyConflicts
             | Self::PostgresClients
             | Self::OwnStart
+            | Self::VariableHelpers
+            | Self::LdapHeaders
             | Self::VersionVariables => Generation::Third,
         }
     }

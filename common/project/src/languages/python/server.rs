@@ -61,6 +61,14 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
             return Some(WebServer::own(command, file));
         }
         let file = MODULES.iter().find(|file| source.has(file))?;
+        // A script that only runs an imported application would start Flask's server for development, and its debugger.
+        let text = source.text(file).unwrap_or_default();
+        let mut main = text.lines().skip_while(|line| !line.contains("__main__"));
+        let call = main.nth(1).and_then(|line| line.trim().split_once(".run("));
+        let may_serve = source.follows(Rule::OwnStart) && packages.has("flask");
+        if may_serve && let Some((name @ ("app" | "application"), _)) = call {
+            return Some(serve(source, file, &Application::Wsgi(name.to_owned())));
+        }
         Some(WebServer::own(format!("python {file}"), file))
     })
 }

@@ -4,12 +4,12 @@
 use common::manifest::runtime;
 use common::toolchain::Tool;
 
-use crate::Source;
 use crate::languages::dependencies::{Dependencies, Dependency, included};
 use crate::languages::version::toolchain;
 use crate::pattern::compile;
 use crate::plan::draft::{Draft, Language};
 use crate::platforms::apt;
+use crate::{Rule, Source};
 
 /// The minor version of the Python 3 that the first column below is for.
 const OLDEST: u32 = 9;
@@ -28,10 +28,11 @@ const FIRST_RELEASES: [(&str, [[u32; 3]; 5]); 10] = [
     ("greenlet", [[1, 1, 0], [2, 0, 0], [3, 0, 0], [3, 1, 0], [3, 2, 4]]),
 ];
 /// Packages without wheels, and the Debian packages that they are compiled with.
-const LIBRARIES: [(&str, &[&str]); 1] = [(
-    "mysqlclient|mysql|flask-mysqldb",
-    &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"],
-)];
+#[rustfmt::skip]
+const LIBRARIES: [(&str, &[&str], Rule); 2] = [
+    ("mysqlclient|mysql|flask-mysqldb", &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"], Rule::FittedVersions),
+    ("python-ldap|django-auth-ldap", &["libldap-dev", "libsasl2-dev"], Rule::LdapHeaders),
+];
 
 /// Packages that accept later releases of another, but fail with them: each with its first release that does not, the
 /// other package, and that one's limit.
@@ -69,7 +70,8 @@ pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
 
 /// Chooses an older Python if the project names none and its packages are older than the newest.
 pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {
-    for (names, libraries) in LIBRARIES {
+    let rows = LIBRARIES.into_iter();
+    for (names, libraries, _) in rows.filter(|(.., rule)| source.follows(*rule)) {
         if let Some(package) = packages.get(names) {
             for library in libraries {
                 apt::add(library, &package.file, source, draft);

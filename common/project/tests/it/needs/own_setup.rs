@@ -74,3 +74,37 @@ fn fixed_session_key_is_reported_unless_a_variable_replaces_it() {
         check(&files, &[expected, "!swordfish"]);
     }
 }
+
+#[test]
+fn key_that_a_helper_reads_is_generated() {
+    for helper in ["get_from_env", "read_env"] {
+        let settings = format!("SECRET_KEY = {helper}('SECRET_KEY', 'swordfish')\n");
+        let files = django("Django\n", &settings);
+
+        check(&files, &["generate SECRET_KEY"]);
+        check_deployed(&files, &["!generate SECRET_KEY"]);
+    }
+}
+
+#[test]
+fn ldap_package_gets_its_headers() {
+    let files = django("Django\npython-ldap\n", "");
+
+    check(&files, &["libldap-dev", "libsasl2-dev"]);
+    check_deployed(&files, &["!libldap-dev"]);
+}
+
+#[test]
+fn imported_application_gets_gunicorn_unless_its_script_does_more() {
+    for (body, expected) in [
+        ("app.run(debug=True)", "main:app"),
+        ("prepare()\r\n    app.run()", "python main.py"),
+        ("sockets.run(app)", "python main.py"),
+    ] {
+        let script = format!("from shop import *\r\nif __name__ == '__main__':\r\n    {body}\r\n");
+        let files = [("requirements.txt", "flask"), ("main.py", &script)];
+
+        check(&files, &[expected]);
+        check_deployed(&files, &["python main.py"]);
+    }
+}
