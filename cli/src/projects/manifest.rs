@@ -177,7 +177,7 @@ pub(crate) fn find(
     directory: &Path,
 ) -> CommandResult<Option<(PathBuf, Option<Notice>)>> {
     let (default, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
-    match (default.exists(), other.exists()) {
+    match (may_be_ours(&default), may_be_ours(&other)) {
         (true, false) => Ok(Some((default, None))),
         (false, true) => Ok(Some((other, None))),
         (true, true) => {
@@ -201,6 +201,19 @@ pub(crate) fn find(
     }
 }
 
+/// True if the file exists, unless its keys show that it belongs to another tool, such as Slack. An unreadable file and
+/// Cloud Foundry's `applications` count, so that `read` reports them.
+pub(crate) fn may_be_ours(path: &Path) -> bool {
+    const KEYS: [&str; 4] = ["manifest", "application", "applications", "instances"];
+    let length = fs::metadata(path).map_or(0, |metadata| metadata.len());
+    let is_small = (1..=MANIFEST_MAX_BYTES as u64).contains(&length);
+    let text = is_small.then(|| common::text::decode(&fs::read(path).ok()?).ok());
+    let parsed = manifest::parse_foreign(&text.flatten().unwrap_or_default());
+    let entries = parsed.as_ref().map_or(&[][..], |(root, _)| root.entries());
+    let mut keys = entries.iter().map(|entry| entry.key.to_lowercase());
+    path.exists() && (entries.is_empty() || keys.any(|key| KEYS.contains(&key.as_str())))
+}
+
 /// A file with a similar name, such as `Manifest.yml` or `manifest.yml.txt`.
 fn similar_file(directory: &Path) -> Option<String> {
     let entries = fs::read_dir(directory).ok()?;
@@ -210,7 +223,8 @@ fn similar_file(directory: &Path) -> Option<String> {
         let extension = Path::new(&name).extension().and_then(OsStr::to_str);
         name.starts_with("manifest") && matches!(extension, None | Some("yml" | "yaml" | "txt"))
     };
-    names.filter(is_similar).min()
+    let all = names.filter(is_similar);
+    all.filter(|name| may_be_ours(&directory.join(name))).min()
 }
 
 /// A notice about the manifest at `path`, with its place.
@@ -290,6 +304,23 @@ instances: []
             "{}",
             error.reason
         );
+    }
+
+    #[test]
+    fn manifest_of_another_tool_is_skipped_but_a_broken_manifest_is_refused() {
+        let is_recognized = |name: &str, text: &str| {
+            let directory = directory(&[]);
+            fs::write(directory.path().join("Procfile"), "web: ./serve\n").unwrap();
+            fs::write(directory.path().join(name), text).unwrap();
+            read("test", directory.path(), None).is_ok_and(|manifest| manifest.is_recognized())
+        };
+
+        for name in [MANIFEST_FILE, OTHER_FILE, "manifest.chat.yml"] {
+            assert!(is_recognized(name, "\u{feff}bot: {name: a}\r\n"), "{name}");
+        }
+        for text in ["", "a: [", "Instances: []", "applications: []"] {
+            assert!(!is_recognized(MANIFEST_FILE, text), "{text}");
+        }
     }
 
     #[test]

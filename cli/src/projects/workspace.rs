@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::manifest::MANIFEST_FILE;
+use super::manifest::{MANIFEST_FILE, may_be_ours};
 use super::recognition::list;
 
 /// The most directories between a workspace and its member, as in `apps/backend/api`.
@@ -23,7 +23,7 @@ pub(crate) fn find(directory: &Path, limit: Option<&Path>) -> Option<(PathBuf, S
             let read = |path: &str| common::text::decode(&fs::read(top.join(path)).ok()?).ok();
             let has_manifest = [top, &directory]
                 .iter()
-                .any(|owner| owner.join(MANIFEST_FILE).exists());
+                .any(|owner| may_be_ours(&owner.join(MANIFEST_FILE)));
             (!has_manifest
                 && ["package.json", "uv.lock"]
                     .iter()

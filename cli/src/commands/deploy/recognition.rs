@@ -49,8 +49,8 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         options.existing = None;
         manifest::detect(action, directory, name, options).map_err(|_| error)
     };
-    let has_manifest =
-        arguments.manifest.is_some() || directory.join(manifest::MANIFEST_FILE).exists();
+    let has_manifest = arguments.manifest.is_some()
+        || manifest::may_be_ours(&directory.join(manifest::MANIFEST_FILE));
     match arguments.approach.chosen() {
         Some(Approach::Dockerfile) if has_manifest => {
             arguments.approach.check_unused_dockerfile("a manifest")?;
