@@ -197,9 +197,11 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?DEBUG(_MODE|_VALUE)?$").is_match(name)
         && survey.language != runtime::NODE
     {
+        let has_parser = ["tobool(", "2bool(", "_bool("].map(|end| variable.line.contains(end));
         // Where any text counts as true, only an empty one turns it off.
         let is_parsed = pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line)
-            && !variable.line.contains("bool(os.");
+            && !variable.line.contains("bool(os.")
+            || survey.source.follows(Rule::SwitchParsers) && has_parser.contains(&true);
         let is_spelled =
             survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
         let usual = match variable.default.as_deref().and_then(switched_off) {

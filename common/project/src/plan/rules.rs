@@ -73,6 +73,8 @@ pub(crate) enum Rule {
     VariableHelpers,
     /// `python-ldap` gets the Debian packages that it is compiled with.
     LdapHeaders,
+    /// A debug switch that a function such as `strtobool` parses is not turned off with an empty value.
+    SwitchParsers,
 }
 
 impl Rule {
@@ -107,6 +109,7 @@ impl Rule {
             | Self::RetryOnlyConflicts
             | Self::PostgresClients
             | Self::OwnStart
+            | Self::SwitchParsers
             | Self::VariableHelpers
             | Self::LdapHeaders
             | Self::VersionVariables => Generation::Third,

@@ -108,3 +108,14 @@ fn imported_application_gets_gunicorn_unless_its_script_does_more() {
         check_deployed(&files, &["python main.py"]);
     }
 }
+
+#[test]
+fn debug_switch_is_not_emptied_if_a_function_parses_it() {
+    for (function, off) in [("strtobool", "False"), ("to_bool", "False"), ("bool", "")] {
+        let code = format!("DEBUG = {function}(os.getenv('DEBUG', 'True'))\n");
+        let files = [("requirements.txt", ""), ("server.py", &code)];
+
+        check(&files, &[&format!("DEBUG is `{off}`")]);
+        check_deployed(&files, &["DEBUG is ``"]);
+    }
+}
