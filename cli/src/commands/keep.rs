@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use common::api::keep::{CHANGE, KeepRequest};
-use common::api::{ApplicationView, InstanceView, VersionView};
+use common::api::{ApplicationView, InstanceView};
 use common::application::keep::{self, COST_NOTICE};
-use common::id::{ApplicationName, InstanceId};
+use common::id::{ApplicationName, InstanceId, NodeId};
 use common::manifest::Notice;
 use common::size::ByteSize;
 use common::text::typed;
@@ -90,8 +90,11 @@ async fn change(
     Ok(())
 }
 
-fn instances(version: &VersionView) -> impl Iterator<Item = &InstanceView> {
-    version.instance_types.iter().flat_map(|one| &one.instances)
+/// The instances of the current version.
+pub(crate) fn current_instances(view: &ApplicationView) -> impl Iterator<Item = &InstanceView> {
+    let current = view.versions.iter().filter(|version| version.is_current);
+    let types = current.flat_map(|version| &version.instance_types);
+    types.flat_map(|instance_type| &instance_type.instances)
 }
 
 /// Prints the cluster's notices about kept paths.
@@ -104,10 +107,9 @@ pub(crate) fn print_suggestions(connection: &Connection, notices: &[Notice]) {
 
 /// A line for `pm status` if the current version has written to paths that are not kept.
 pub(crate) fn unkept_files(view: &ApplicationView) -> String {
-    let Some(written) = current(view).and_then(|version| written(view, version)) else {
+    let Some((list, command)) = written(view, None) else {
         return String::new();
     };
-    let Written { list, command } = written;
     let cost = if view.keep.is_empty() {
         format!(" (then {COST_NOTICE})")
     } else {
@@ -119,21 +121,12 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
     )
 }
 
-fn current(view: &ApplicationView) -> Option<&VersionView> {
-    view.versions.iter().find(|version| version.is_current)
-}
-
-/// Written files, for a message.
-struct Written {
-    /// "2 MB to `data`, 12 KB to `db.json`".
-    list: String,
-    /// The command that keeps them.
-    command: String,
-}
-
-/// The files that the instances of a version have written outside of the paths that the application keeps.
-fn written(view: &ApplicationView, version: &VersionView) -> Option<Written> {
-    let usages = instances(version).filter_map(|instance| instance.usage.as_ref());
+/// Describes the files that the current instances, on one node or on all, have written outside of the kept paths.
+/// Returns a list such as "2 MB to `data`, 12 KB to `db.json`", and the command that keeps them.
+pub(crate) fn written(view: &ApplicationView, node: Option<NodeId>) -> Option<(String, String)> {
+    let usages = current_instances(view)
+        .filter(|instance| node.is_none_or(|node| node == instance.node))
+        .filter_map(|instance| instance.usage.as_ref());
     let mut sizes: BTreeMap<&str, u64> = BTreeMap::new();
     for files in usages.flat_map(|usage| &usage.unkept) {
         let path = std::path::Path::new(&files.path);
@@ -152,8 +145,5 @@ fn written(view: &ApplicationView, version: &VersionView) -> Option<Written> {
     });
     let (items, paths): (Vec<String>, Vec<String>) = (items.collect(), paths.collect());
     let command = format!("pm keep {} {}", typed_application(view), paths.join(" "));
-    (!sizes.is_empty()).then(|| Written {
-        list: printable(&items.join(", ")),
-        command: printable(&command),
-    })
+    (!sizes.is_empty()).then(|| (printable(&items.join(", ")), printable(&command)))
 }

@@ -39,7 +39,7 @@ pub(crate) enum NodeVerb {
         /// Return immediately instead of waiting.
         #[arg(long)]
         detach: bool,
-        /// Skip the confirmation prompt before the only machine that takes instances is drained.
+        /// Skip the confirmation prompt if files would stay behind, or no other machine takes instances.
         #[arg(long)]
         yes: bool,
     },
@@ -81,9 +81,7 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
         NodeVerb::Show { node } => show(connection, connection.node(node).await?).await,
         NodeVerb::Drain { node, detach, yes } => {
             let node = connection.node(node).await?;
-            if !yes {
-                drain::confirm_if_last(connection, node).await?;
-            }
+            drain::review(connection, node, *yes).await?;
             drain::run(connection, node, *detach).await
         }
         NodeVerb::Address { node, addresses } => {

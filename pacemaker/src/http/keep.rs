@@ -10,6 +10,7 @@ use common::application::HOME;
 use common::application::keep::{self, FileVersion, KeepError, KeptPath};
 use common::id::{ApplicationId, JobId, NodeId};
 use common::manifest::Notice;
+use common::node::NodeState;
 use common::protocol::Feature;
 use common::size::ByteSize;
 use futures_util::future::join_all;
@@ -127,6 +128,13 @@ async fn examine_files(
             return Err(refusal(&error.to_string()));
         }
     }
+    let node = best.and_then(|(_, node)| node);
+    // The first kept paths would be created on another node, without these files.
+    let status = api.read(|state| Some(state.node(node?)?.state));
+    if let (Some(node), Some(NodeState::Draining), []) = (node, status, kept.as_slice()) {
+        let reason = format!("its files are on a drained node: run `pm node undrain {node}` first");
+        return Err(refusal(&reason));
+    }
     // Programs that were written before `from` existed rely on getting the newest version.
     let can_choose = is_upgraded && protocol_of(&call.headers).supports(Feature::FoundData);
     match (call.body.from, describe_conflicts(&mut versions)) {
@@ -136,9 +144,7 @@ async fn examine_files(
         (None, conflicts) if can_choose && !conflicts.is_empty() => Err(refusal(&format!(
             "{conflicts}. Choose a version with `--from INSTANCE`; the others are set aside, not deleted"
         ))),
-        _ if api.read(|state| state.supports(Feature::KeptPathNode)) => {
-            Ok(best.and_then(|(_, node)| node))
-        }
+        _ if api.read(|state| state.supports(Feature::KeptPathNode)) => Ok(node),
         _ => Ok(None),
     }
 }

@@ -11,6 +11,7 @@ use common::time::Span;
 use tokio::time::Instant;
 
 use super::{suggest_list, view};
+use crate::commands::keep::{current_instances, written};
 use crate::connection::Connection;
 use crate::connection::follow::INTERRUPTED;
 use crate::error::{CommandError, CommandResult};
@@ -27,26 +28,36 @@ const DEAD_AFTER: Span = Span::seconds(2);
 /// After this time without progress, a hint is printed. It is longer than most applications take to start.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
-/// Asks before the last node that takes instances is drained. Without a terminal, it only warns, because scripts that
-/// were written before there was a question must keep working.
-pub(crate) async fn confirm_if_last(connection: &Connection, node: NodeId) -> CommandResult {
+/// Asks before a drain that leaves files behind, or leaves no node that takes instances. With `yes` or without a
+/// terminal, it only warns, because scripts that were written before there was a question must keep working.
+pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> CommandResult {
     let action = format!("drain node {node}");
     let nodes = connection.client.nodes().await;
     let nodes = nodes.map_err(connection.failed(action.clone()))?;
-    let schedulable = nodes
-        .iter()
-        .filter(|one| one.state == NodeState::Active)
-        .filter(|one| one.description.roles.contains(&Role::Heart));
-    if !schedulable.map(|one| one.id).eq([node]) {
+    let active = nodes.iter().filter(|node| node.state == NodeState::Active);
+    let schedulable = active.filter(|node| node.description.roles.contains(&Role::Heart));
+    let mut warnings = Vec::new();
+    if schedulable.map(|heart| heart.id).eq([node]) {
+        warnings.push(format!("Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."));
+    }
+    let applications = connection.client.applications(None, None).await;
+    let mut applications = applications.map_err(connection.failed(action.clone()))?;
+    applications.retain(|listed| current_instances(listed).any(|instance| instance.node == node));
+    for listed in applications {
+        // The list does not say what instances have written.
+        let detailed = connection.client.application(listed.id).await;
+        let detailed = detailed.map_err(connection.failed(action.clone()))?;
+        if let Some((list, command)) = written(&detailed, Some(node)) {
+            warnings.push(format!("`{}` has written {list}, which its instances on other nodes do not get. To move these files too, run `{command}` before the drain.", listed.name));
+        }
+    }
+    if yes || warnings.is_empty() || !io::stdin().is_terminal() {
+        for warning in warnings {
+            connection.warn(warning);
+        }
         return Ok(());
     }
-    let warning = format!(
-        "Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."
-    );
-    if !io::stdin().is_terminal() {
-        connection.inform(&warning);
-        return Ok(());
-    }
+    let warning = warnings.join("\n");
     let yes_command = format!("pm node drain {node} --yes");
     confirm::ask(&warning, &node.to_string(), &action, &yes_command)
 }

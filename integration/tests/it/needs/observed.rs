@@ -101,6 +101,100 @@ async fn key_that_was_just_created_is_kept_even_without_a_process() -> Result<()
     Ok(())
 }
 
+/// Deploys `shop`, which creates its database only at the first request to `/add`.
+async fn cluster_with_late_database() -> Result<DevProcess> {
+    let server = "import http.server, os, sqlite3
+class Notes(http.server.SimpleHTTPRequestHandler):
+    def do_GET(self):
+        if self.path == '/add':
+            sqlite3.connect('notes.data').execute('create table if not exists groceries (id)')
+        super().do_GET()
+http.server.HTTPServer(('', int(os.environ['PORT'])), Notes).serve_forever()
+";
+    let files = [
+        ("Procfile", "web: python3 notes.py"),
+        ("notes.py", server),
+        (".python-version", "3"),
+    ];
+    let dev = DevProcess::start().await?;
+    deploy(&dev, "shop", &files).await?.success()?;
+    Ok(dev)
+}
+
+async fn create_database(dev: &DevProcess) -> Result<()> {
+    dev.get(&DevProcess::host("shop"), "/add").await?;
+    eventually("the node has reported the database", || async {
+        let status = pm_line(dev, "status shop").await.ok()?.stdout;
+        status.contains("pm keep shop notes.data").then_some(())
+    })
+    .await
+}
+
+async fn expect_database(dev: &DevProcess) -> Result<()> {
+    let host = DevProcess::host("shop");
+    eventually("the instance has the database", || async {
+        let file = dev.get(&host, "/notes.data").await.ok()?;
+        let text = String::from_utf8_lossy(&file.body);
+        text.contains("groceries").then_some(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn late_database_survives_sleep_and_a_change_during_sleep() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = cluster_with_late_database().await?;
+    pm_line(&dev, "set shop sleep=5s").await?;
+    create_database(&dev).await?;
+
+    for line in ["status shop", "env set shop COLOR=blue"] {
+        eventually("the instance sleeps", || async {
+            let instances = dev.instances("shop").await.ok()?;
+            instances.first()?.is_asleep.then_some(())
+        })
+        .await?;
+        pm_line(&dev, line).await?;
+
+        expect_database(&dev).await?;
+    }
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn scaling_to_zero_names_the_command_that_brings_a_late_database_back() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = cluster_with_late_database().await?;
+    create_database(&dev).await?;
+
+    let warned = pm_line(&dev, "scale shop web=0").await?.stderr;
+    pm_line(&dev, "scale shop web=1").await?;
+    pm_line(&dev, "keep shop notes.data").await?;
+
+    assert_has(&warned, &["`pm keep shop notes.data`"]);
+    expect_database(&dev).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn drain_names_the_commands_that_keep_a_late_database() -> Result<()> {
+    require(&[need::ROOT, need::VENV]);
+    let dev = cluster_with_late_database().await?;
+    create_database(&dev).await?;
+
+    let warned = pm_line(&dev, "node drain 1 --yes --detach").await?.stderr;
+    let refused = dev.pm(&["keep", "shop", "notes.data"]).await?.failure()?;
+    pm_line(&dev, "node undrain 1").await?;
+    pm_line(&dev, "keep shop notes.data").await?;
+
+    assert_has(&warned, &["`pm keep shop notes.data`"]);
+    assert_has(&refused.stderr, &["pm node undrain 1"]);
+    expect_database(&dev).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
 /// D1, D2
 #[tokio::test]
 async fn key_next_to_the_code_of_an_image_is_kept_and_hidden_changes_warn() -> Result<()> {
