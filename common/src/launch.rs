@@ -3,7 +3,7 @@
 //! The port is inserted after splitting, so that it cannot change how the command is split. The manifest check and the
 //! heart use the same function, so every accepted command can be started.
 
-pub(crate) mod shell;
+pub mod shell;
 
 use std::str::Chars;
 

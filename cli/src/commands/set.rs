@@ -6,6 +6,7 @@ use clap::Args;
 use common::api::definitions::{SET, SetRequest};
 use common::api::{ApplicationView, VersionState, VersionView};
 use common::id::{ApplicationName, InstanceTypeName};
+use common::launch::shell::{Effect, find_shell_syntax};
 
 use super::definitions::fetch;
 use super::job::finish;
@@ -63,9 +64,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     if values.is_empty() {
         return list(connection, name).await;
     }
-    if let Some(Some(command)) = values.get("command")
-        && has_literal_port(command)
-    {
+    let command = values.get("command").and_then(Option::as_deref);
+    let syntax = find_shell_syntax(command.unwrap_or_default());
+    if syntax.iter().any(|found| found.effect == Effect::Port) {
         connection.warn("the command runs without a shell, so `$PORT` is not replaced: write `%(port)d` instead");
     }
     let request = SetRequest {
@@ -93,11 +94,6 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     }
     suggest_retry(connection, name).await;
     Ok(())
-}
-
-/// True if a command names the port as plans and Procfiles do, but starts no shell that would replace it.
-fn has_literal_port(command: &str) -> bool {
-    (command.contains("$PORT") || command.contains("${PORT")) && !command.contains("sh -")
 }
 
 /// Prints the command that starts the newest code with the changed settings, if that code has never been current.
@@ -138,17 +134,4 @@ async fn list(connection: &Connection, name: &ApplicationName) -> CommandResult 
         });
         table(&["TYPE", "KEY", "VALUE"], rows)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn port_variable_needs_a_shell() {
-        assert!(has_literal_port("gunicorn -c site.py -b :$PORT shop"));
-        assert!(has_literal_port("serve --port ${PORT}"));
-        assert!(!has_literal_port("bash -c 'serve --port $PORT'"));
-        assert!(!has_literal_port("serve --port %(port)d"));
-    }
 }

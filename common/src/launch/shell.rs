@@ -7,16 +7,16 @@ use super::{Quoting, Word, tokenize};
 
 /// A part of a command that a shell would have interpreted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ShellSyntax {
+pub struct ShellSyntax {
     /// The word, or the relevant part of it.
-    pub(crate) found: String,
+    pub found: String,
     /// What a shell would have done.
-    pub(crate) effect: Effect,
+    pub effect: Effect,
 }
 
 /// What a shell does with a word, or what the user probably expects it to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// Inserts the port: `$PORT`.
     Port,
     /// Inserts another variable.
@@ -51,7 +51,8 @@ const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
 const PORT_VARIABLES: [&str; 2] = ["PORT", "PM_PORT"];
 
 /// The shell syntax in a command: each effect once, in the order of the words.
-pub(crate) fn find_shell_syntax(launch_command: &str) -> Vec<ShellSyntax> {
+#[must_use]
+pub fn find_shell_syntax(launch_command: &str) -> Vec<ShellSyntax> {
     // A command that cannot be split is reported separately.
     let words = tokenize(launch_command).unwrap_or_default();
     let mut found: Vec<ShellSyntax> = Vec::new();
@@ -193,6 +194,8 @@ mod tests {
             ("app “a b”", &[("“a", Effect::CurlyQuote)]),
             ("app\u{a0}-x", &[("app\u{a0}-x", Effect::NoBreakSpace)]),
             ("app –port 1", &[("–port", Effect::Dash)]),
+            ("app -c site.py -b :$PORT", &[("$PORT", Effect::Port)]),
+            ("publish -p ${PORT}", &[("$PORT", Effect::Port)]),
             ("bash run.sh $PORT", &[("$PORT", Effect::Port)]),
         ] {
             let found = find_shell_syntax(command);
