@@ -83,10 +83,11 @@ fn expand(word: &str, variables: &BTreeMap<String, String>) -> String {
     .text
 }
 
-/// Names the `hidden` paths that `docker build` would get.
+/// Names the `hidden` paths that `docker build` would get, except for Python's bytecode, which no build needs.
 pub(crate) fn hidden_notice(hidden: &[PathBuf], contexts: &[BuildContext]) -> Option<String> {
     let mut paths = hidden
         .iter()
+        .filter(|path| !path.ends_with("__pycache__") && path.extension() != Some("pyc".as_ref()))
         .filter(|path| contexts.iter().any(|context| context.contains(path)));
     let first = paths.by_ref().take(HIDDEN_LISTED);
     let mut listed = Vec::from_iter(first.map(|path| path.display().to_string())).join(", ");
@@ -128,7 +129,8 @@ mod tests {
         let source = tempfile::tempdir().unwrap();
         fs::write(source.path().join(".dockerignore"), "logs").unwrap();
         let context = BuildContext::read(source.path(), ".", "Dockerfile", &[]);
-        let hidden = [".env", "logs/today", "src/logs"].map(PathBuf::from);
+        let hidden =
+            [".env", "a.pyc", "a/__pycache__", "logs/today", "src/logs"].map(PathBuf::from);
 
         let notice = hidden_notice(&hidden, &[context]).unwrap();
 
