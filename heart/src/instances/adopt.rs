@@ -178,7 +178,7 @@ fn was_moved(directory: &WorkDirectory) -> bool {
 
 /// Stops a process that still uses the old place of the data directory. It starts again here, and has not crashed.
 fn stop_moved(process: ProcessRecord, id: InstanceId, entry: &Entry) -> Condition {
-    tracing::warn!(instance = %id, "restarting an instance that was running while the data directory was moved");
+    tracing::warn!(instance = %id, "restarting an instance, because the data directory has moved and its process still uses the old path");
     runs::request_stop(&process);
     Condition::Stopping {
         process,
