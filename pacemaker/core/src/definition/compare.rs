@@ -212,7 +212,7 @@ impl Facts {
             recipe: _,
             release: _,
             instance_types,
-            services: _,
+            services,
         } = &**spec;
         self.add(
             Part::Code,
@@ -229,8 +229,16 @@ impl Facts {
             )],
         );
         self.add_all(Part::InheritedVariable, workspace_secrets);
-        for spec in instance_types {
-            self.add_type(spec.clone(), other);
+        for mut spec in instance_types.iter().cloned() {
+            // Once a service exists, a plan repeats its variables as references, which give the same values.
+            for service in services {
+                let opening = format!("${{{{services.{}.", service.name);
+                let refer = |template: &String| template.replace('}', "}}").replace('{', &opening);
+                spec.env.retain(|name, value| {
+                    service.env.get(name).map(refer).as_ref() != Some(&*value)
+                });
+            }
+            self.add_type(spec, other);
         }
     }
 

@@ -219,3 +219,18 @@ fn open_paths_preflights_and_unblocking_open_access() {
         assert_eq!(risks(&opened), [(Risk::OpensAccess, Part::Access, "web")]);
     }
 }
+
+#[test]
+fn variable_that_repeats_that_of_a_service_is_not_listed_as_added() {
+    let services = "services:
+  - {name: db, plugin: paasmaker.service.parameters, parameters: {host: a}, env: {SAME: '{host}', OTHER: '{host}'}}
+";
+    let env = "env: {SAME: '${{services.db.host}}', OTHER: b}";
+    let mut world = world_with(&(manifest("", "", "") + services));
+
+    let mut comparison = deploy(&mut world, DEFAULT, &(manifest("", env, "") + services));
+
+    comparison.retain(|effect| effect.part == Part::InheritedVariable);
+    let names = Vec::from_iter(comparison.iter().map(|effect| effect.name.as_str()));
+    assert_eq!(names, ["OTHER"]);
+}
