@@ -12,8 +12,8 @@ use common::manifest::tree::Node;
 use serde_json::Value;
 use toml::de::{DeTable, DeValue};
 
-use crate::Source;
 use crate::plan::draft::Draft;
+use crate::{Source, Unknown};
 
 /// The largest file: twice as much as fits into a manifest.
 const FILE_MAX_BYTES: usize = 512 * 1024;
@@ -44,12 +44,11 @@ pub(crate) struct Declaration {
 
 impl Declaration {
     /// Reads a file in the format of its extension. The error begins with the place of the fault.
-    pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, String> {
-        let text = source
-            .text(file)
-            .ok_or_else(|| format!("{file} cannot be read"))?;
+    pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, Unknown> {
+        let text = source.text(file);
+        let text = text.ok_or_else(|| Unknown(format!("{file} cannot be read")))?;
         if text.len() > FILE_MAX_BYTES {
-            return Err(format!("{file} has over {FILE_MAX_BYTES} bytes"));
+            return Err(Unknown(format!("{file} has over {FILE_MAX_BYTES} bytes")));
         }
         let mut top = Self::default();
         match file.rsplit('.').next() {
@@ -59,25 +58,26 @@ impl Declaration {
                 let place = |offset| format!("{file}:{}", line(offset));
                 let root = DeTable::parse(&text).map_err(|error| {
                     let offset = error.span().map_or(0, |span| span.start);
-                    format!("{}: {}", place(offset), error.message())
+                    Unknown(format!("{}: {}", place(offset), error.message()))
                 })?;
                 top.add_toml(("", 0), &DeValue::Table(root.into_inner()), &place);
             }
             Some("json") => {
                 let root = serde_json::from_str(&text)
-                    .map_err(|error| format!("{file} is not valid JSON: {error}"))?;
+                    .map_err(|error| Unknown(format!("{file} is not valid JSON: {error}")))?;
                 let lines = text.lines().zip(1..);
                 let words = lines.flat_map(|(line, number)| line.split('"').zip(repeat(number)));
                 top.add_json(("", 1), &Value::Object(root), (file, &words.collect()));
             }
             _ => {
-                let (root, _) = parse_foreign(&text)
-                    .map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message))?;
+                let (root, _) = parse_foreign(&text).map_err(|fault| {
+                    Unknown(format!("{file}:{}: {}", fault.line, fault.message))
+                })?;
                 top.add_yaml(("", 1), &root, file);
             }
         }
         let root = top.children.pop().filter(|root| root.scalar.is_none());
-        root.ok_or_else(|| format!("{file} has no keys"))
+        root.ok_or_else(|| Unknown(format!("{file} has no keys")))
     }
 
     /// Lets a reader add a file to a draft, and names the keys that it has not used.

@@ -42,6 +42,7 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     draft.declared_build.extend(of_platform);
     if draft.has_no_processes()
         && let Some(command) = root.text("start.cmd")
+        && !command.trim().is_empty()
     {
         draft.serve(program(None, command), FILE);
     }

@@ -32,7 +32,8 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         keys.insert("entrypoint", "".into());
     }
     if is_current || image.is_none() || builder.is_none_or(|builder| builder == "DOCKERFILE") {
-        if let Some(command) = root.text(&path("deploy.startCommand")) {
+        let start = root.text(&path("deploy.startCommand"));
+        if let Some(command) = start.filter(|command| !is_current || !command.trim().is_empty()) {
             let web = Process::new(WEB, program(image.as_ref(), command), file);
             draft.processes.retain(|process| process.is_worker);
             draft.processes.insert(0, web);

@@ -115,8 +115,15 @@ impl Blueprint<'_> {
         service
             .ignore("plan region repo branch autoDeploy autoDeployTrigger disk.name ipAllowList");
         accept_dockerfile(service, "dockerfilePath", draft);
-        if self.source.follows(Rule::WholeDeclarations) {
-            restrict(service, name, draft);
+        // A guess could make a private service public.
+        let kind = service.text("type").unwrap_or_default();
+        let is_known = matches!(kind, "web" | "pserv" | "worker" | "cron");
+        let fault = format!("{reason}: `type` must be web, pserv, worker, cron or keyvalue");
+        match (is_known, self.source.follows(Rule::WholeDeclarations)) {
+            (true, true) => restrict(service, name, draft),
+            (true, false) => {}
+            (false, true) => draft.refuse(format!("{fault}, in lower case: correct `{kind:.80}`")),
+            (false, false) => draft.warn(format!("{fault}, so `{kind:.80}` counts as a worker")),
         }
         let runtime = service.text("runtime").or_else(|| service.text("env"));
         // Commands for an image do not work without it, and those for a language may not work in one.
@@ -147,7 +154,7 @@ impl Blueprint<'_> {
             }
         } else if let Some(program) = site.or_else(|| Some(program(self.image.as_ref(), start?))) {
             let mut process = Process::new(name, program, reason);
-            process.is_worker = service.text("type") != Some("web");
+            process.is_worker = kind != "web";
             draft.processes.retain(|other| other.name != process.name);
             let end = draft.processes.len();
             let position = if name == WEB { 0 } else { end };

@@ -312,3 +312,30 @@ fn wsgi_application_of_30loops_gets_setuptools_and_keeps_its_uploads_in_later_re
     assert_has(&first, &["keep: [\"media\"]", "setuptools"]);
     assert_has(&later, &["keep: [\"media\"]"]);
 }
+
+#[test]
+fn unknown_type_of_a_render_service_does_not_silently_become_a_worker() {
+    for (kind, project) in [("Web", PACKAGE), ("site", IMAGE), ("''", PROCFILE)] {
+        let render = format!("services: [{{type: {kind}, startCommand: ./site}}]");
+        let files = [project, ("render.yaml", render.as_str())];
+
+        check_new(&files, &["refused: render.yaml:1: `type` must be web"]);
+        assert_has(&outcome(&files, &deployed()), &["counts as a worker"]);
+    }
+}
+
+#[test]
+fn empty_start_command_leaves_that_of_the_project() {
+    let package = ("package.json", r#"{"main": "site.js"}"#);
+    for file in [
+        ("railway.json", r#"{"deploy": {"startCommand": ""}}"#),
+        ("nixpacks.toml", "start.cmd = ' '"),
+    ] {
+        check_new(&[package, ("site.js", ""), file], &["site.js", "!refused"]);
+    }
+}
+
+#[test]
+fn file_without_keys_is_refused_with_its_name() {
+    check_new(&[IMAGE, ("render.yaml", "text")], &["refused: render.yaml"]);
+}
