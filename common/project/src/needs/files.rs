@@ -57,16 +57,8 @@ pub(super) fn has_unknown_sqlite(survey: &Survey<'_>, draft: &Draft) -> bool {
 
 /// True if only the first start can show where a project has its database.
 pub(super) fn are_hidden(source: &crate::Source<'_>, draft: &Draft) -> bool {
-    let is_compiled = [
-        "go.mod",
-        "Cargo.toml",
-        "pom.xml",
-        "build.gradle",
-        "build.gradle.kts",
-        "mix.exs",
-    ]
-    .iter()
-    .any(|file| source.has(file));
+    let build_files = "go.mod Cargo.toml pom.xml build.gradle build.gradle.kts mix.exs";
+    let is_compiled = build_files.split(' ').any(|file| source.has(file));
     let is_guess = |(path, place): &(KeptPath, String)| {
         path.is_database() && crate::plan::draft::plan::is_guess(place)
     };
@@ -78,11 +70,8 @@ fn has_unknown_base(found: &Match<'_>) -> bool {
     let known = pattern!(
         r"(?i)^(connect|\w*database|open|create_\w*engine|sequelize|drizzle|(get)?env|get|config|parse|sqlite\w*|init\w*)$"
     );
-    let before = found
-        .line()
-        .split(found.group(0))
-        .next()
-        .unwrap_or_default();
+    let line = found.line();
+    let before = line.split(found.group(0)).next().unwrap_or_default();
     capture(pattern!(r"(\w+)\( *$"), before).is_some_and(|function| !known.is_match(function))
 }
 
@@ -101,11 +90,8 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
             && variable.default.as_ref().is_none_or(String::is_empty)
             && !draft.has_variable(name)
             && !survey.existing.variables.contains_key(name);
-        let value = match variable
-            .example
-            .as_deref()
-            .filter(|value| is_database(value))
-        {
+        let example = variable.example.as_deref();
+        let value = match example.filter(|value| is_database(value)) {
             Some(example) => example,
             None if has("@libsql/client") => "file:database.sqlite",
             None if has("better-sqlite3|sqlite3") => "database.sqlite",
@@ -130,9 +116,14 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         .filter(|found| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(found)));
     let mut paths: Vec<(String, String)> = Vec::new();
     for found in in_code.take(DATABASES_MAX) {
+        // The directory in `join(settings["library"], "books.db")` is only known at run time.
+        let text = found.group(0).replace('"', "'").replace(".get(", "[");
+        let is_key = |name: &str| text.replace(')', "]").contains(&format!("['{name}']"));
+        let skips_keys = survey.source.follows(Rule::SkipDictionaryKeys);
         let path = survey.code.path(found.file, found.group(0));
         let named = path
             .into_iter()
+            .filter(|path| !(skips_keys && path.split('/').any(is_key)))
             .flat_map(|path| candidates(survey, path, found.group(0)));
         // A developer's own file shows where the code puts it.
         let name = capture(pattern!(r"([\w.-]+\.(?:sqlite3?|db))\b"), found.group(0));
@@ -144,11 +135,8 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         let value = draft.env.get(name).filter(|value| is_database(value));
         let path = value.and_then(|value| survey.code.path(&top, &format!("'{value}'")));
         let all = path.map(|path| candidates(survey, path, value.map_or("", String::as_str)));
-        paths.extend(
-            all.into_iter()
-                .flatten()
-                .map(|path| (path, variable.place.clone())),
-        );
+        let all = all.into_iter().flatten();
+        paths.extend(all.map(|path| (path, variable.place.clone())));
     }
     if survey.uses("Laravel").is_some() {
         paths = vec![("database/database.sqlite".to_owned(), "artisan".to_owned())];
@@ -172,22 +160,17 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
 fn candidates(survey: &Survey<'_>, path: String, text: &str) -> Vec<String> {
     let is_relative_url =
         pattern!(r#"^['"]?(sqlite:///|file:)[\w./-]+['"]?[\s)}]*$"#).is_match(text);
-    let alchemy = survey
-        .packages
-        .get("flask-sqlalchemy")
-        .filter(|_| is_relative_url);
-    let schema = survey.uses("Prisma").filter(|_| is_relative_url);
-    if let Some(package) = alchemy {
+    let schema = survey.uses("Prisma");
+    if !is_relative_url {
+        vec![path]
+    } else if let Some(package) = survey.packages.get("flask-sqlalchemy") {
         let is_old = package.version.first().is_some_and(|major| *major < 3);
         let application = survey.code.find(pattern!(r"\bFlask\(")).filter(|_| is_old);
         let directory = application.map_or("instance", |found| {
             found.file.path.rsplit_once('/').unwrap_or_default().0
         });
-        vec![
-            format!("{directory}/{path}")
-                .trim_start_matches('/')
-                .to_owned(),
-        ]
+        let whole = format!("{directory}/{path}");
+        vec![whole.trim_start_matches('/').to_owned()]
     } else if let Some((directory, _)) = schema.and_then(|used| used.file.rsplit_once('/')) {
         // Prisma 7 changed this.
         vec![format!("{directory}/{path}"), path]

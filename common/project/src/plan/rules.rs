@@ -69,6 +69,8 @@ pub(crate) enum Rule {
     OwnStart,
     /// For an image, Django's `base.py` is read if the project lacks the settings that it names.
     SharedSettings,
+    /// The key of a dictionary is not a directory in the path of an SQLite database.
+    SkipDictionaryKeys,
     /// Functions such as `get_from_env` and `read_env` read variables.
     VariableHelpers,
     /// `python-ldap` gets the Debian packages that it is compiled with.
@@ -109,6 +111,7 @@ impl Rule {
             | Self::RetryOnlyConflicts
             | Self::PostgresClients
             | Self::OwnStart
+            | Self::SkipDictionaryKeys
             | Self::SwitchParsers
             | Self::VariableHelpers
             | Self::LdapHeaders

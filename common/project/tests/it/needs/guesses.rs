@@ -271,3 +271,20 @@ fn variable_of_an_existing_service_is_not_asked_for() {
 
     assert_has(&plan_for(&files, &running), &["!ask DATABASE_URL"]);
 }
+
+#[test]
+fn key_of_a_dictionary_is_not_the_directory_of_a_database() {
+    for (directory, expected) in [
+        ("form['shelf']", "!shelf/books.db"),
+        ("form.get(\"shelf\")", "!shelf/books.db"),
+        ("'shelf'", "shelf/books.db"),
+    ] {
+        let code =
+            format!("{FLASK}import sqlite3\nbooks = os.path.join({directory}, 'books.db')\n");
+
+        check(
+            &[("requirements.txt", "flask"), ("app.py", &code)],
+            &[expected],
+        );
+    }
+}
