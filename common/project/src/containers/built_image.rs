@@ -167,11 +167,11 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
             continue;
         }
         let may_guess = top.is_some() && (!has_declared || is_running);
-        let Some(volume) = may_guess
-            .then(|| volume_for(source, path, &whole))
-            .flatten()
-        else {
-            draft.warn(format!("{reason} may store data in `{path}`, which no volume keeps: unless a variable moves it, it is lost at each deployment"));
+        let volume = may_guess.then(|| volume_for(source, path, &whole));
+        let Some(volume) = volume.flatten() else {
+            if !(whole.ends_with("media") && uploads_to_volumes(source, reason, &draft.disks)) {
+                draft.warn(format!("{reason} may store data in `{path}`, which no volume keeps: unless a variable moves it, it is lost at each deployment"));
+            }
             continue;
         };
         let name = volume.path().display().to_string();
@@ -183,6 +183,20 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
             draft.disks.push(name);
         }
     }
+}
+
+/// True if `place` is in a file with Django's models, whose uploads all go to volumes. Such a file is only the reason for
+/// `media` if there is no `MEDIA_ROOT`, and then `upload_to` is relative to the image's working directory.
+fn uploads_to_volumes(source: &Source<'_>, place: &str, disks: &[String]) -> bool {
+    let (file, _) = place.rsplit_once(':').unwrap_or((place, ""));
+    let text = source.text(file).unwrap_or_default().replace('"', "'");
+    let top = docker::working_directory(source).unwrap_or_default();
+    let is_stored = |value: &str| {
+        let literal = value.strip_prefix('\'').unwrap_or_default();
+        let path = Path::new(&top).join(literal.split('\'').next().unwrap_or_default());
+        disks.iter().any(|disk| path.starts_with(disk))
+    };
+    text.contains("upload_to=") && text.split("upload_to=").skip(1).all(is_stored)
 }
 
 /// True if a database server replaces a path, or if a variable has its counterpart in a volume.

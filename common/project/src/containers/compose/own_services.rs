@@ -86,7 +86,7 @@ impl OwnServices {
             let (mut keys, mut line) = (image.clone(), Vec::new());
             for (key, parameter) in [("entrypoint", "entrypoint"), ("command", "launch_command")] {
                 let template = service.get(key).map(command).unwrap_or_default();
-                if has_password(&template) {
+                if template.split(['&', ';', '|']).any(has_password) {
                     draft.refuse(format!("{reason}: the {key} of `{name}` contains a password: replace it with a variable that has no default, and set that with `pm env set`"));
                 } else if !template.trim().is_empty() {
                     let mut text = fill(template.trim(), &values);
@@ -136,14 +136,19 @@ fn parse(source: &Source<'_>, file: &str, draft: &mut Draft) -> Option<std::rc::
     Some(root)
 }
 
-/// True if a command spells out a password, as in `--password admin` or `${PASSWORD:-admin}`.
+/// True if a command spells out a password, as in `--password admin`, `-p admin` or `${PASSWORD:-admin}`.
 fn has_password(command: &str) -> bool {
-    let text = command.to_lowercase().replace(":-", " ");
+    let text = command.replace(":-", " ");
     let mut words = Vec::from_iter(text.split([' ', '\n', '=', '"', '\'']));
     words.retain(|word| !word.is_empty());
+    let has_other_meaning = has_word(command, "cargo cp mkdir npm npx nx tar time tsc");
     words.iter().zip(words.iter().skip(1)).any(|(name, value)| {
         let is_option = name.starts_with("--") && !name.starts_with("--no-") || name.contains("${");
-        is_option && name.ends_with("password") && value.starts_with(char::is_alphanumeric)
+        // `-p` also takes ports, addresses and paths.
+        let is_word = value.contains(char::is_alphabetic) && !value.contains(['/', '.', ':']);
+        let is_short = *name == "-p" && is_word && !has_other_meaning;
+        let is_long = is_option && name.to_lowercase().ends_with("password");
+        (is_short || is_long) && value.starts_with(char::is_alphanumeric)
     })
 }
 

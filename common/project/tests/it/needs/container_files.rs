@@ -312,3 +312,35 @@ fn image_without_its_local_django_settings_gets_a_secret_key() {
     );
     assert_has(&new_plan(&files, &[], &deployed()), &["!SECRET_KEY"]);
 }
+
+#[test]
+fn short_option_is_refused_only_with_a_password() {
+    for (command, expected) in [
+        ("up -p hunter2", "refused"),
+        ("sh -c 'mkdir -p data && up -u root -p hunter2'", "refused"),
+        ("sh -c 'mkdir -p data && up -p 8000'", "!refused"),
+        ("up -P gevent -p site.pid -p $PASSWORD", "!refused"),
+    ] {
+        let service = format!("web:\n  build: ..\n  command: {command}");
+
+        let plan = with_compose("ops/compose.yml", &service);
+
+        assert_has(&plan, &[expected, "!hunter2"]);
+    }
+}
+
+#[test]
+fn uploads_to_a_volume_give_no_warning_about_media() {
+    let image = format!("{IMAGE}VOLUME /opt/ledger/store\n");
+    for (directory, expected) in [
+        ("store/", "!no volume keeps"),
+        ("scans/", "no volume keeps"),
+    ] {
+        let models = format!("scan = models.FileField(upload_to='{directory}')\n");
+        let mut files = super::django("django", "INSTALLED_APPS = []\n");
+        files.push(("Dockerfile", &image));
+        files.push(("shop/models.py", &models));
+
+        check_new(&files, &[expected]);
+    }
+}
