@@ -66,8 +66,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     }
     let command = values.get("command").and_then(Option::as_deref);
     let syntax = find_shell_syntax(command.unwrap_or_default());
-    if syntax.iter().any(|found| found.effect == Effect::Port) {
-        connection.warn("the command runs without a shell, so `$PORT` is not replaced: write `%(port)d` instead");
+    if (syntax.iter()).any(|found| matches!(found.effect, Effect::Port | Effect::Variable)) {
+        connection.warn("the command runs without a shell, so variables are not replaced: write `%(port)d` for `$PORT`, or use `sh -c`");
     }
     let request = SetRequest {
         instance_type: arguments.instance_type.clone(),
