@@ -116,6 +116,13 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         .filter(|found| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(found)));
     let mut paths: Vec<(String, String)> = Vec::new();
     for found in in_code.take(DATABASES_MAX) {
+        // `tempfile.gettempdir()` or `os.tmpdir()`, or a variable that is named after it.
+        let line = found.line().to_lowercase().replace('_', "");
+        let uses = |name| line.contains(name) && found.file.text.contains(&format!("{name}()"));
+        if (uses("tempdir") || uses("tmpdir")) && survey.source.follows(Rule::TemporaryDatabases) {
+            draft.warn(format!("{} puts a database in the temporary directory, where each restart loses it: unless a setting already moves it, give it a path in the project", found.place()));
+            continue;
+        }
         // The directory in `join(settings["library"], "books.db")` is only known at run time.
         let text = found.group(0).replace('"', "'").replace(".get(", "[");
         let is_key = |name: &str| text.replace(')', "]").contains(&format!("['{name}']"));

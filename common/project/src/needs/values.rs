@@ -90,12 +90,12 @@ fn is_set_by_framework(survey: &Survey<'_>, name: &str) -> bool {
     })
 }
 
-/// Warns if Flask signs its sessions with a key from the code, and no variable is known to replace it.
+/// Warns if Flask or Django signs its sessions with a key from the code, and no variable is known to replace it.
 fn warn_about_fixed_key(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let is_fixed = |line: &str| line.trim().replace('"', "'").starts_with("SECRET_KEY = '");
     let mut names = variables.keys().chain(survey.existing.variables.keys());
     let mut files = survey.code.0.iter();
-    if survey.uses("Flask").is_some()
+    if (survey.uses("Flask").is_some() || survey.uses("Django").is_some())
         && !names.any(|name| name.ends_with("SECRET_KEY"))
         && let Some(file) = files.find(|file| file.text.lines().any(is_fixed))
     {

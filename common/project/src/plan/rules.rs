@@ -69,6 +69,8 @@ pub(crate) enum Rule {
     OwnStart,
     /// For an image, Django's `base.py` is read if the project lacks the settings that it names.
     SharedSettings,
+    /// A database in the temporary directory is not taken for a path in the project.
+    TemporaryDatabases,
     /// The key of a dictionary is not a directory in the path of an SQLite database.
     SkipDictionaryKeys,
     /// Functions such as `get_from_env` and `read_env` read variables.
@@ -111,6 +113,7 @@ impl Rule {
             | Self::RetryOnlyConflicts
             | Self::PostgresClients
             | Self::OwnStart
+            | Self::TemporaryDatabases
             | Self::SkipDictionaryKeys
             | Self::SwitchParsers
             | Self::VariableHelpers

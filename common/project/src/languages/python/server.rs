@@ -128,7 +128,10 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
                 .iter()
                 .any(|sign| text.contains(sign))
         });
-    let nested = MODULES.iter().chain(&["__init__.py"]).flat_map(|module| {
+    let accepts_rare = source.follows(Rule::OwnStart);
+    let rare = accepts_rare.then_some(&"web.py");
+    let modules = MODULES.iter().chain(&["__init__.py"]).chain(rare);
+    let nested = modules.flat_map(|module| {
         source.paths.iter().filter(move |path| {
             let inner = path
                 .strip_prefix("src/")
@@ -151,9 +154,12 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     files.into_iter().find_map(|file| {
         let text = source.text(file)?;
         let found = application(file, &text, packages.as_ref()).or_else(|| {
+            if accepts_rare && text.contains("Flask(") && has_factory(&text, "create_application") {
+                return Some(Application::Wsgi("create_application()".to_owned()));
+            }
             let mut variables = text.lines().filter_map(assignment);
             let (name, _) = variables.find(|(_, value)| value.starts_with("create_app("))?;
-            let is_entry = file.ends_with("wsgi.py") && source.follows(Rule::OwnStart);
+            let is_entry = file.ends_with("wsgi.py") && accepts_rare;
             is_entry.then(|| Application::Wsgi(name.to_owned()))
         })?;
         Some((file, found))
@@ -236,7 +242,7 @@ fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Optio
         Some(named("application"))
     } else if let Some(name) = imported.find(|name| ["app", "application"].contains(name)) {
         Some(named(name))
-    } else if !has_framework || !text.lines().any(is_plain_factory) {
+    } else if !has_framework || !has_factory(text, "create_app") {
         None
     } else if is_asynchronous {
         Some(Application::AsgiFactory)
@@ -245,12 +251,12 @@ fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Optio
     }
 }
 
-/// True for the definition of a factory that can be called without arguments.
-fn is_plain_factory(line: &str) -> bool {
-    let first = line
-        .strip_prefix("def create_app(")
-        .and_then(|rest| rest.split([',', ')']).next());
-    first.is_some_and(|first| first.is_empty() || first.contains(['=', '*']))
+/// True if a module defines a factory with this name that can be called without arguments.
+fn has_factory(text: &str, name: &str) -> bool {
+    let start = format!("def {name}(");
+    text.lines()
+        .filter_map(|line| line.strip_prefix(&start)?.split([',', ')']).next())
+        .any(|first| first.is_empty() || first.contains(['=', '*']))
 }
 
 /// The name and the value of a module's variable.

@@ -119,3 +119,38 @@ fn debug_switch_is_not_emptied_if_a_function_parses_it() {
         check_deployed(&files, &["DEBUG is ``"]);
     }
 }
+
+#[test]
+fn fixed_session_key_of_django_is_reported() {
+    let files = django("Django", "SECRET_KEY = 'swordfish'\n");
+
+    check(&files, &["has a fixed SECRET_KEY", "!swordfish"]);
+}
+
+#[test]
+fn factory_with_the_long_name_is_found_in_a_web_module() {
+    let module = "def create_application(mode=None):\n    return Flask(__name__)\n";
+    let files = [
+        ("requirements.txt", "flask"),
+        ("main.py", "print('a tool')\n"),
+        ("shop/web.py", module),
+    ];
+
+    check(&files, &["shop.web:create_application()"]);
+    check_deployed(&files, &["!create_application"]);
+}
+
+#[test]
+fn database_in_the_temporary_directory_is_reported_instead_of_kept() {
+    let store = "TEMP_DIR = os.path.join(tempfile.gettempdir(), 'shop')
+orders = sqlite3.connect(os.path.join(TEMP_DIR, 'orders.db'))
+";
+    let files = [
+        ("requirements.txt", "flask"),
+        ("app.py", FLASK),
+        ("store.py", store),
+    ];
+
+    check(&files, &["store.py:2 puts a database in", "!stores data"]);
+    check_deployed(&files, &["stores data in `shop/orders.db`"]);
+}
