@@ -183,8 +183,10 @@ fn is_database(directory: &WorkDirectory, path: &Path, metadata: &Metadata) -> b
 fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
     let entries = searched_entries(directory);
     let databases = entries.into_iter().filter(|(path, metadata)| {
+        // A build that only connects to the database leaves an empty file in the release.
+        let shipped = || directory.tree().join(path).symlink_metadata();
         metadata.modified().is_ok_and(|time| time > since)
-            && is_new(directory, path)
+            && (is_new(directory, path) || shipped().is_ok_and(|file| file.len() == 0))
             && is_database(directory, path, metadata)
     });
     databases.map(|(path, _)| path).collect()

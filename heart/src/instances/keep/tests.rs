@@ -10,7 +10,7 @@ use super::record::KeepRecord;
 use super::recover::{FileWriter, Recovery};
 use super::retained::{retain, search};
 use super::versions::{hidden_files, written_versions};
-use super::{data_paths, unkept_files};
+use super::{data_paths, new_databases, unkept_files};
 use crate::machine::directories::{Directories, WorkDirectory};
 
 const DATABASE: &str = "SQLite format 3\0";
@@ -53,6 +53,16 @@ fn databases_and_keys_are_data_but_caches_and_pictures_are_not() {
 
     assert_eq!(describe(&paths), "`.secret_key`, `data/main.db`, `users`");
     assert!(!paths[0].is_directory());
+}
+
+#[test]
+fn database_is_new_if_the_build_left_only_an_empty_file() {
+    let root = tempfile::tempdir().unwrap();
+    let shipped = [("orders", ""), ("countries.db", DATABASE)];
+    let written = [("orders", DATABASE), ("countries.db", DATABASE)];
+    let directory = instance(root.path(), &shipped, &written);
+
+    assert_eq!(new_databases(&directory), ["orders"]);
 }
 
 #[test]
