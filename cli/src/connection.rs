@@ -15,10 +15,13 @@ use std::sync::Mutex;
 
 use agent::random_text;
 use common::api::cluster::PROTOCOL;
-use common::api::{ApplicationView, Endpoint, Form, Json, Names, NoQuery};
+use common::api::{
+    ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery, NodeView,
+};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::plan::PlanItem;
 use common::protocol::Feature;
+use common::workspace::Workspace;
 use node::tls::Tls;
 use pacemaker_client::{Client, ResponseForm};
 use serde::Serialize;
@@ -199,6 +202,27 @@ impl Connection {
         response.map_err(self.failed(action))
     }
 
+    /// Reads the cluster's identity and addresses.
+    pub(crate) async fn cluster(&self, action: &str) -> CommandResult<ClusterView> {
+        self.client.cluster().await.map_err(self.failed(action))
+    }
+
+    /// Reads the cluster's status.
+    pub(crate) async fn cluster_status(&self, action: &str) -> CommandResult<ClusterStatus> {
+        let status = self.client.cluster_status().await;
+        status.map_err(self.failed(action))
+    }
+
+    /// Lists the nodes.
+    pub(crate) async fn nodes(&self, action: &str) -> CommandResult<Vec<NodeView>> {
+        self.client.nodes().await.map_err(self.failed(action))
+    }
+
+    /// Lists the workspaces.
+    pub(crate) async fn workspaces(&self, action: &str) -> CommandResult<Vec<Workspace>> {
+        self.client.workspaces().await.map_err(self.failed(action))
+    }
+
     /// Shows the effects of a change, and makes it once, even if the request has to be repeated.
     pub(crate) async fn change<
         P: Names + Clone + Send,
@@ -234,8 +258,7 @@ impl Connection {
 
     async fn check_other_workspace(&self, wanted: &WorkspaceStub) -> CommandResult {
         let action = format!("look into workspace `{wanted}`");
-        let workspaces = self.client.workspaces().await;
-        let workspaces = workspaces.map_err(self.failed(action.clone()))?;
+        let workspaces = self.workspaces(&action).await?;
         let names: Vec<&str> = workspaces
             .iter()
             .map(|workspace| workspace.stub.as_str())
@@ -328,8 +351,7 @@ impl Connection {
             NodeArgument::Name(name) => name,
         };
         let action = format!("find node `{name}`");
-        let nodes = self.client.nodes().await;
-        let nodes = nodes.map_err(self.failed(action.clone()))?;
+        let nodes = self.nodes(&action).await?;
         let named: Vec<NodeId> = nodes
             .iter()
             .filter(|node| node.description.name.eq_ignore_ascii_case(name))

@@ -21,8 +21,9 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
     let mut url = if is_local {
         local(&connection.url)
     } else {
-        let cluster = connection.client.cluster().await;
-        let cluster = cluster.map_err(connection.failed("ask for the address of the console"))?;
+        let cluster = connection
+            .cluster("ask for the address of the console")
+            .await?;
         format!("https://{HOSTNAME}.{}", cluster.hostname)
     };
     if browser::is_available() && !connection.output.is_json() {

@@ -44,11 +44,7 @@ async fn add(connection: &Connection, software: &[&Software]) -> CommandResult {
         names: software.iter().map(|one| one.name().to_owned()).collect(),
     };
     let names = request.names.join(" ");
-    let mut nodes = connection
-        .client
-        .nodes()
-        .await
-        .map_err(connection.failed(INSTALL.action))?;
+    let mut nodes = connection.nodes(INSTALL.action).await?;
     nodes.retain(|node| node.description.roles.contains(&Role::Heart));
     connection.progress.spin(&format!("installing {names} …"));
     let results = join_all(

@@ -216,14 +216,7 @@ fn start_first(
 /// Refuses machines of other clusters.
 async fn check_cluster(servers: &[Server<'_>], existing: Option<&Connection>) -> CommandResult {
     let cluster = match existing {
-        Some(connection) => Some(
-            connection
-                .client
-                .cluster()
-                .await
-                .map_err(connection.failed(ACTION))?
-                .id,
-        ),
+        Some(connection) => Some(connection.cluster(ACTION).await?.id),
         None => servers
             .iter()
             .find_map(|server| Some(server.facts.node.as_ref()?.cluster.clone())),
@@ -319,8 +312,7 @@ async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) ->
         .collect();
     let deadline = Instant::now() + GROUP_TIMEOUT;
     loop {
-        let status = connection.client.cluster_status().await;
-        let mut status = status.map_err(connection.failed(ACTION))?;
+        let mut status = connection.cluster_status(ACTION).await?;
         status.members.retain(|member| {
             member.part != MemberPart::Joining || pacemakers.contains(&member.node)
         });

@@ -94,11 +94,7 @@ pub(crate) async fn run(connection: &Connection, verb: &WorkspaceVerb) -> Comman
 }
 
 async fn list(connection: &Connection) -> CommandResult {
-    let workspaces = connection
-        .client
-        .workspaces()
-        .await
-        .map_err(connection.failed("list the workspaces"))?;
+    let workspaces = connection.workspaces("list the workspaces").await?;
     connection.print(&workspaces, |workspaces| {
         let rows = workspaces.iter().map(|workspace| {
             vec![

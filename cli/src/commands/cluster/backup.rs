@@ -239,12 +239,7 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
                 access_key,
                 secret: Secret::new(String::new()),
             },
-            cluster: connection
-                .client
-                .cluster()
-                .await
-                .map_err(connection.failed(ACTION))?
-                .id,
+            cluster: connection.cluster(ACTION).await?.id,
             passphrase: None,
         };
         connection.inform(&format!(

@@ -70,11 +70,7 @@ async fn order_backups(
 ) -> CommandResult<Option<RestoreLines>> {
     let view = backup::view(connection).await?;
     // `pm dev` cannot be restored, and older clusters do not back up their services for it.
-    let status = connection
-        .client
-        .cluster_status()
-        .await
-        .map_err(connection.failed(ACTION))?;
+    let status = connection.cluster_status(ACTION).await?;
     let is_able =
         !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
     let passphrase = if is_able {

@@ -71,11 +71,7 @@ pub(crate) async fn findings(
     connection: &Connection,
     arguments: &CheckArguments,
 ) -> CommandResult<Vec<Finding>> {
-    let mut nodes = connection
-        .client
-        .nodes()
-        .await
-        .map_err(connection.failed(ACTION))?;
+    let mut nodes = connection.nodes(ACTION).await?;
     nodes.retain(|node| node.state == NodeState::Active);
     let hearts = nodes.iter().filter(|node| {
         node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved

@@ -11,10 +11,8 @@ use crate::terminal::output::{in_future, table, variant_name};
 /// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
 pub(crate) async fn run(connection: &Connection) -> CommandResult {
     let status = connection
-        .client
-        .cluster_status()
-        .await
-        .map_err(connection.failed("read the cluster's status"))?;
+        .cluster_status("read the cluster's status")
+        .await?;
     connection.print(&status, human)?;
     if status.problems.is_empty() {
         Ok(())

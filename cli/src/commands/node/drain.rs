@@ -32,8 +32,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(10);
 /// terminal, it only warns, because scripts that were written before there was a question must keep working.
 pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> CommandResult {
     let action = format!("drain node {node}");
-    let nodes = connection.client.nodes().await;
-    let nodes = nodes.map_err(connection.failed(action.clone()))?;
+    let nodes = connection.nodes(&action).await?;
     let active = nodes.iter().filter(|node| node.state == NodeState::Active);
     let schedulable = active.filter(|node| node.description.roles.contains(&Role::Heart));
     let mut warnings = Vec::new();

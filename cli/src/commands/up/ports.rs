@@ -59,11 +59,7 @@ pub(super) async fn check_between(
     servers: &[Server<'_>],
     lost: &BTreeSet<u64>,
 ) -> CommandResult {
-    let mut nodes = connection
-        .client
-        .nodes()
-        .await
-        .map_err(connection.failed(ACTION))?;
+    let mut nodes = connection.nodes(ACTION).await?;
     nodes.retain(|node| !lost.contains(&node.id.0));
     let mut lines = Vec::new();
     for node in nodes.iter().filter(|_| nodes.len() > 1) {

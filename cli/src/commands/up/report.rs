@@ -70,11 +70,7 @@ pub(super) async fn print(
     if has_certificate && reached.is_err() {
         "has a certificate, and will work when HTTP does".clone_into(&mut https);
     }
-    let nodes = connection
-        .client
-        .nodes()
-        .await
-        .map_err(connection.failed(ACTION))?;
+    let nodes = connection.nodes(ACTION).await?;
 
     // Signing in needs HTTPS, which the API's own port always has.
     let console = if has_certificate && reached.is_ok() && ports.https.is_some() {

@@ -208,11 +208,7 @@ impl Restore {
     async fn lost_nodes(&self, connection: &Connection) -> CommandResult<Vec<NodeId>> {
         let deadline = Instant::now() + DOWN_TIMEOUT;
         loop {
-            let mut old = connection
-                .client
-                .nodes()
-                .await
-                .map_err(connection.failed(ACTION))?;
+            let mut old = connection.nodes(ACTION).await?;
             old.retain(|node| self.nodes().contains(&node.id.0));
             // A node with only a pacemaker never reports, and its pacemaker has left the group.
             let is_lost = |node: &&common::node::Node| {

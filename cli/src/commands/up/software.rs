@@ -21,13 +21,7 @@ pub(super) async fn install(
     progress: &Progress,
 ) -> CommandResult {
     let names = &match cluster {
-        Some(connection) => names(
-            &connection
-                .client
-                .nodes()
-                .await
-                .map_err(connection.failed(ACTION))?,
-        ),
+        Some(connection) => names(&connection.nodes(ACTION).await?),
         None => names(&restore.map(Restore::former_nodes).unwrap_or_default()),
     };
     thread::scope(|scope| {

@@ -83,13 +83,7 @@ async fn leaving_nodes(
     }
     let refuse = |reason: String| CommandError::new(code::IN_USE, ACTION, reason);
     let mut nodes: Option<Vec<Node>> = match connection {
-        Some(connection) => Some(
-            connection
-                .client
-                .nodes()
-                .await
-                .map_err(connection.failed(ACTION))?,
-        ),
+        Some(connection) => Some(connection.nodes(ACTION).await?),
         None => None,
     };
     for server in installed {
@@ -143,11 +137,7 @@ async fn leaving_nodes(
 /// Takes an empty node out of the group of pacemakers, and out of the cluster.
 async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
     let action = format!("remove node {node}");
-    let status = connection
-        .client
-        .cluster_status()
-        .await
-        .map_err(connection.failed(&action))?;
+    let status = connection.cluster_status(&action).await?;
     if status.members.iter().any(|member| member.node == node) {
         connection
             .change(&REMOVE_MEMBER, node, &(), &action)

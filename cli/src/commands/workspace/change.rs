@@ -155,11 +155,7 @@ pub(super) async fn find(
     stub: &WorkspaceStub,
 ) -> CommandResult<Workspace> {
     let action = format!("find workspace `{stub}`");
-    let all = connection
-        .client
-        .workspaces()
-        .await
-        .map_err(connection.failed(&action))?;
+    let all = connection.workspaces(&action).await?;
     let missing = || {
         CommandError::failed(&action, "there is no such workspace")
             .next("`pm workspace list` lists them")
