@@ -32,7 +32,7 @@ use common::toolchain::Tool;
 use common::toolchain::tools::NODE_HEADERS;
 
 use crate::config::{Isolation, SandboxSettings, ToolchainChannel};
-use crate::failure::{failure, failure_of};
+use crate::failure::{disk_failure, failure, failure_of};
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::COMMANDS;
 
@@ -240,10 +240,7 @@ impl<'a> NodeRuntime<'a> {
                 true => path.replacen(&*directory.commands().to_string_lossy(), COMMANDS, 1),
                 false => path,
             })
-            .map_err(|error| {
-                let text = format!("could not set up the runtime's commands: {error}");
-                failure(FailureCode::Disk, text)
-            })?;
+            .map_err(disk_failure("set up the runtime's commands"))?;
         Ok(())
     }
 
@@ -307,10 +304,8 @@ pub(crate) fn add_python_alias(
         return Ok(());
     }
     let commands = directory.commands();
-    language::write_command(&commands, "python", "python3", "").map_err(|error| {
-        let text = format!("could not set up the command `python`: {error}");
-        failure(FailureCode::Disk, text)
-    })?;
+    language::write_command(&commands, "python", "python3", "")
+        .map_err(disk_failure("set up the command `python`"))?;
     let commands = if has_sandbox {
         COMMANDS.into()
     } else {

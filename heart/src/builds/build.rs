@@ -33,7 +33,7 @@ use package::{Contents, PackError, Packed, SkippedFile};
 use tokio_util::sync::CancellationToken;
 
 use super::cache::Cache;
-use crate::failure::{failure, failure_of};
+use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::execute::container::ContainedProcess;
 use crate::instances::execute::kept_paths::KeepSetup;
 use crate::instances::execute::{Executor, Shared};
@@ -234,10 +234,9 @@ impl Shared {
         user: Option<u32>,
     ) -> Result<Cache, Failure> {
         let cache = Cache(self.directories.cache(application));
-        cache.create(user).map_err(|error| {
-            let text = format!("could not create the build cache: {error}");
-            failure(FailureCode::Disk, text)
-        })?;
+        cache
+            .create(user)
+            .map_err(disk_failure("create the build cache"))?;
         Ok(cache)
     }
 
@@ -342,10 +341,8 @@ impl Shared {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
         };
-        data.create(user).map_err(|error| {
-            let text = format!("could not create the application's directories: {error}");
-            failure(FailureCode::Disk, text)
-        })?;
+        data.create(user)
+            .map_err(disk_failure("create the application's directories"))?;
         if home.is_none() {
             data.use_host_paths(&mut environment);
             shared_directories::use_host_paths(shared, &mut environment);
@@ -553,8 +550,7 @@ fn aborted() -> Failure {
 async fn blocking(
     work: impl FnOnce() -> std::io::Result<()> + Send + 'static,
 ) -> Result<(), Failure> {
-    host::blocking(work).await.map_err(|error| {
-        let text = format!("could not create or remove the build's directory: {error}");
-        failure(FailureCode::Disk, text)
-    })
+    host::blocking(work)
+        .await
+        .map_err(disk_failure("create or remove the build's directory"))
 }

@@ -20,7 +20,7 @@ use tokio::sync::RwLock;
 
 use super::shim::{self, ProcessRecord, SpawnError, Spawner, Specification, Started, diagnosis};
 use crate::crash_point::{Crash, CrashPoint};
-use crate::failure::{failure, failure_of};
+use crate::failure::{disk_failure, failure, failure_of};
 use crate::machine::processes::ProcessIdentity;
 
 /// The interval for checking a process without a pidfd.
@@ -90,10 +90,7 @@ fn launch(
     specification: &Specification,
     run_directory: &Path,
 ) -> Result<ProcessRecord, Failure> {
-    let disk = |error: io::Error| {
-        let text = format!("could not write the specification of the process: {error}");
-        failure(FailureCode::Disk, text)
-    };
+    let disk = disk_failure("write the specification of the process");
     for marker in [PASSED_MARKER, LOGGED_MARKER, EVICTED_MARKER] {
         remove_if_present(&run_directory.join(marker)).map_err(disk)?;
     }

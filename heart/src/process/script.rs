@@ -26,7 +26,7 @@ use super::runs::{self, Runs};
 use super::shim::{
     self, Ending, ExitRecord, Lease, LogLimits, ProcessRecord, Secrets, Specification,
 };
-use crate::failure::{failure, failure_of};
+use crate::failure::{disk_failure, failure, failure_of};
 use crate::sandbox::{Mount, SCRIPT, Sandbox};
 
 /// How long all startup commands of one start may take together.
@@ -155,10 +155,7 @@ impl Scripts<'_> {
                 )
             })
             .and_then(|()| set_owner(&path, user));
-        written.map_err(|error| {
-            let text = format!("could not write the script: {error}");
-            failure(FailureCode::Disk, text)
-        })?;
+        written.map_err(disk_failure("write the script"))?;
         let mut sandbox = self.sandbox.clone();
         let script = match &mut sandbox {
             Some(sandbox) => {

@@ -6,13 +6,13 @@ use std::{fs, io};
 
 use common::application::image::{ImageSource, ImageSpec, REGISTRY_PREFIX, RegistryAccess};
 use common::assignment::AssignedBuild;
-use common::instance::{Failure, FailureCode};
+use common::instance::Failure;
 use host::remove_if_present;
 use tokio_util::sync::CancellationToken;
 
 use super::dockerfile::{DockerfileBuild, explain_closed_registry};
 use super::{Shared, aborted, blocking};
-use crate::failure::failure;
+use crate::failure::disk_failure;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{IMAGES, StoredImage, needs_sandbox, node_architecture, unusable};
 
@@ -36,12 +36,7 @@ impl Shared {
             .collect();
         // The images are collected where neither the source nor its commands can change them.
         let collected = directory.root().join("images");
-        let disk = |error: io::Error| {
-            failure(
-                FailureCode::Disk,
-                format!("could not store an image: {error}"),
-            )
-        };
+        let disk = disk_failure("store an image");
         fs::create_dir(&collected).map_err(disk)?;
         let sources: BTreeSet<_> = assigned.images.iter().map(|image| &image.source).collect();
         let pulling = Box::pin(self.pull(assigned, &sources, &registries, &collected));

@@ -13,7 +13,7 @@ use common::suggestions::{PLAN, is_observed};
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, remove};
-use crate::failure::failure;
+use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::machine::directories::WorkDirectory;
 
@@ -137,10 +137,9 @@ fn interrupted(assigned: &AssignedBuild) -> Failure {
 async fn blocking_with<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    host::blocking(work).await.map_err(|error| {
-        let text = format!("could not record that the commands run: {error}");
-        failure(FailureCode::Disk, text)
-    })
+    host::blocking(work)
+        .await
+        .map_err(disk_failure("record that the commands run"))
 }
 
 /// The state of an earlier run; none if this is the first.

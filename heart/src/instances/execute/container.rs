@@ -17,7 +17,7 @@ use package::{ImageTree, Limits};
 
 use super::Shared;
 use super::own_network::OwnPorts;
-use crate::failure::failure;
+use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::instances::keep::record::KeepRecord;
 use crate::instances::keep::recover::FileWriter;
@@ -214,12 +214,7 @@ impl Shared {
             keep::record_volumes(&directory, store, &all)
         });
         let created = created.await.map_err(io::Error::other).flatten();
-        created.map_err(|error| {
-            failure(
-                FailureCode::Disk,
-                format!("could not create the volumes: {error}"),
-            )
-        })
+        created.map_err(disk_failure("create the volumes"))
     }
 }
 

@@ -18,7 +18,7 @@ use super::supervise::{Stage, Supervision};
 use super::{Executor, Shared};
 use crate::builds::cache::Cache;
 use crate::crash_point::CrashPoint;
-use crate::failure::{failure, failure_of};
+use crate::failure::{disk_failure, failure, failure_of};
 use crate::instances::local::journal::Written;
 use crate::instances::local::{Event, FENCE_GRACE};
 use crate::instances::sandbox_planner::SandboxInputs;
@@ -272,10 +272,7 @@ impl Shared {
             .planner
             .make_writable(&directory, user)
             .and_then(|()| launch.create_data_dirs(&data, user))
-            .map_err(|error| {
-                let text = format!("could not create the instance's directories: {error}");
-                failure(FailureCode::Disk, text)
-            })?;
+            .map_err(disk_failure("create the instance's directories"))?;
         if home.is_none() {
             data.use_host_paths(&mut environment);
             shared_directories::use_host_paths(&assigned.shared_directories, &mut environment);
