@@ -9,6 +9,8 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::text::is_alphanumeric_or;
+
 macro_rules! numeric_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -226,7 +228,7 @@ checked_name!(
     "letters, digits, dots, hyphens and underscores, at most 128 characters",
     |text| !text.is_empty()
         && text.len() <= 128
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+        && is_alphanumeric_or(text, "-._")
 );
 checked_name!(
     /// The dotted name of a plugin, such as `paasmaker.runtime.shell`.
@@ -280,9 +282,7 @@ fn is_host_label(text: &str) -> bool {
         && text.len() <= LABEL_MAX_BYTES
         && !text.starts_with('-')
         && !text.ends_with('-')
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+        && is_alphanumeric_or(text, "-_")
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::digest::Digest;
+use crate::text::is_alphanumeric_or;
 
 /// The most addresses: more than the largest group of pacemakers, so that clusters can move.
 const ENDPOINTS_MAX: usize = 16;
@@ -104,10 +105,7 @@ fn is_endpoint(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else {
         return false;
     };
-    let is_host = !host.is_empty()
-        && host
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
+    let is_host = !host.is_empty() && is_alphanumeric_or(host, ".-_:[]");
     is_host && text.len() <= ENDPOINT_MAX_BYTES && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 

@@ -93,12 +93,17 @@ fn unix_lines(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
+/// True if `text` has only ASCII letters, digits and characters of `others`. An empty text passes.
+#[must_use]
+pub fn is_alphanumeric_or(text: &str, others: &str) -> bool {
+    text.chars()
+        .all(|character| character.is_ascii_alphanumeric() || others.contains(character))
+}
+
 /// Quotes `word` for a shell, if necessary.
 #[must_use]
 pub fn typed(word: &str) -> String {
-    let is_plain =
-        |character: char| character.is_ascii_alphanumeric() || "-_./:@%+,".contains(character);
-    if !word.is_empty() && word.chars().all(is_plain) {
+    if !word.is_empty() && is_alphanumeric_or(word, "-_./:@%+,") {
         word.to_owned()
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))

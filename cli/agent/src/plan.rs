@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use common::node::{BuildCapacity, NodeDescription, Role};
+use common::text::is_alphanumeric_or;
 use router::Network;
 
 use crate::address::{AdvertisedAddresses, ConfiguredAddresses};
@@ -207,10 +208,7 @@ fn check_text(field: &'static str, text: &str) -> Result<(), Error> {
 /// Checks that a manifest can contain the text as a name.
 fn check_name(field: &'static str, text: &str) -> Result<(), Error> {
     check_text(field, text)?;
-    if !text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
-    {
+    if !is_alphanumeric_or(text, ".-_") {
         let rule = "may contain only letters, digits, dots, hyphens and underscores, so that manifests can name it";
         return Err(Error::setting(field, rule));
     }

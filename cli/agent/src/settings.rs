@@ -12,6 +12,7 @@ use std::str::FromStr;
 
 use common::application::Limits;
 use common::node::Role;
+use common::text::is_alphanumeric_or;
 use heart::config::Isolation;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -197,10 +198,7 @@ impl FromStr for Endpoint {
                 .to_string(),
             None => host.to_owned(),
         };
-        let is_name = |host: &str| {
-            host.bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
-        };
+        let is_name = |host: &str| is_alphanumeric_or(host, ".-_");
         let is_host = host.parse::<IpAddr>().is_ok() || is_name(&host);
         if host.is_empty() || !is_host || port == 0 {
             return Err(rule());

@@ -8,6 +8,7 @@ use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, ServiceName};
 use crate::rights::UserRole;
 use crate::secret::Secret;
+use crate::text::is_alphanumeric_or;
 use crate::time::{Span, Timestamp};
 
 /// Show the bucket for backups.
@@ -77,12 +78,7 @@ impl Bucket {
     /// # Errors
     /// Names the wrong part and the expected form.
     pub fn check(&self) -> Result<(), &'static str> {
-        let is_name = |text: &str| {
-            !text.is_empty()
-                && text
-                    .chars()
-                    .all(|one| one.is_ascii_alphanumeric() || "-._:".contains(one))
-        };
+        let is_name = |text: &str| !text.is_empty() && is_alphanumeric_or(text, "-._:");
         let name = self
             .url
             .strip_prefix("s3://")

@@ -4,6 +4,7 @@
 //! what to write instead.
 
 use super::{Quoting, Word, tokenize};
+use crate::text::is_alphanumeric_or;
 
 /// A part of a command that a shell would have interpreted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,9 +159,7 @@ fn variable(open: &str) -> Option<String> {
 fn is_name(text: &str) -> bool {
     !text.is_empty()
         && !text.starts_with(|character: char| character.is_ascii_digit())
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && is_alphanumeric_or(text, "_")
 }
 
 #[cfg(test)]

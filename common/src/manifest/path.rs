@@ -3,6 +3,7 @@
 use derive_more::Display;
 
 use super::excerpt::excerpt;
+use crate::text::is_alphanumeric_or;
 
 /// A position in the document, as shown to users.
 #[derive(Clone, Debug, Display)]
@@ -18,9 +19,7 @@ impl Path {
     pub(super) fn key(&self, key: &str) -> Self {
         let is_simple = !key.is_empty()
             && key.len() <= super::limits::LABEL_MAX_BYTES
-            && key
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
+            && is_alphanumeric_or(key, "_-");
         if !is_simple {
             return Self(format!("{}[{}]", self.0, excerpt(key)));
         }

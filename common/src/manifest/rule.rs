@@ -5,6 +5,7 @@ use crate::id::{
     ApplicationName, CronName, HostPattern, InstanceTypeName, PluginName, ServiceName,
 };
 use crate::launch;
+use crate::text::is_alphanumeric_or;
 
 use super::limits::{LABEL_MAX_BYTES, TEXT_MAX_BYTES, URI_MAX_BYTES};
 use super::quantity;
@@ -268,11 +269,7 @@ fn check_length(text: &str, max: usize) -> Result<(), String> {
 }
 
 fn is_label(text: &str) -> bool {
-    !text.is_empty()
-        && text.len() <= LABEL_MAX_BYTES
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-+._".contains(&byte))
+    !text.is_empty() && text.len() <= LABEL_MAX_BYTES && is_alphanumeric_or(text, "-+._")
 }
 
 fn runspec(text: &str) -> Result<(), String> {

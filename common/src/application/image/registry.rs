@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::secret::Secret;
+use crate::text::is_alphanumeric_or;
 
 /// The registry of images whose names have no host.
 pub const DOCKER_HUB: &str = "docker.io";
@@ -65,9 +66,7 @@ pub fn registry_name(text: &str) -> Option<String> {
     }
     let (name, port) = host.split_once(':').unwrap_or((host, "443"));
     let is_host = (1..=253).contains(&name.len())
-        && name
-            .chars()
-            .all(|one| one.is_ascii_alphanumeric() || "-.".contains(one))
+        && is_alphanumeric_or(name, "-.")
         && port.parse::<u16>().is_ok();
     is_host.then(|| host.to_owned())
 }
@@ -82,9 +81,7 @@ pub fn is_reference(text: &str) -> bool {
             .split('@')
             .skip(1)
             .all(|digest| digest.starts_with("sha256:"))
-        && text
-            .chars()
-            .all(|one| one.is_ascii_alphanumeric() || "-_./:@".contains(one))
+        && is_alphanumeric_or(text, "-_./:@")
 }
 
 /// The name of an image without its tag and its digest.

@@ -12,6 +12,7 @@ use super::{ImageConfig, ImageSpec};
 use crate::application::keep::{KeepError, KeptPath};
 use crate::application::{Program, VersionSpec};
 use crate::id::InstanceTypeName;
+use crate::text::is_alphanumeric_or;
 
 /// The name of the directory service with the volumes of an application.
 pub const VOLUMES: &str = "image-volumes";
@@ -105,9 +106,7 @@ impl Volume {
         };
         let is_name = name.len() <= PATH_MAX_BYTES
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && name
-                .chars()
-                .all(|one| one.is_ascii_alphanumeric() || "-_.+".contains(one));
+            && is_alphanumeric_or(name, "-_.+");
         let path = absolute_path(path).filter(|_| is_name)?;
         Some(Self {
             name: name.to_owned(),

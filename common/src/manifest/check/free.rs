@@ -7,6 +7,7 @@ use super::super::rule::VARIABLE;
 use super::super::shape::Pairs;
 use super::super::tree::{Content, Scalar};
 use super::{Checker, LocatedValue};
+use crate::text::is_alphanumeric_or;
 
 pub(super) static VARIABLES: Pairs = Pairs {
     name: variable_name,
@@ -105,9 +106,7 @@ impl Checker<'_> {
 pub fn variable_name(name: &str) -> Result<(), &'static str> {
     let is_name = name.len() <= LABEL_MAX_BYTES
         && !name.starts_with(|first: char| first.is_ascii_digit())
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        && is_alphanumeric_or(name, "_");
     if name.is_empty() || !is_name {
         return Err(
             "is not allowed; a variable's name consists of letters, digits, and underscores, and does not begin with a digit",

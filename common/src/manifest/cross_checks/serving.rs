@@ -10,6 +10,7 @@ use super::super::tree::Node;
 use super::containers::{is_image, is_private};
 use super::is_standalone;
 use crate::manifest::service::DIRECTORIES;
+use crate::text::is_alphanumeric_or;
 
 /// The most directories under `static`. Routers compare each with the path of every request.
 const STATIC_MAX: usize = 16;
@@ -113,13 +114,8 @@ fn check_files(files: &Node, path: &Path, faults: &mut Faults) {
             format!("expected 1 to {STATIC_MAX} directories, such as {{/static: public/assets}}");
         return faults.push(files.position, path, message);
     }
-    let is_name = |name: &str| {
-        !name.is_empty()
-            && !name.starts_with('.')
-            && name
-                .chars()
-                .all(|one| one.is_ascii_alphanumeric() || "-._~".contains(one))
-    };
+    let is_name =
+        |name: &str| !name.is_empty() && !name.starts_with('.') && is_alphanumeric_or(name, "-._~");
     for entry in files.entries() {
         let prefix = entry.key.trim_end_matches('/').strip_prefix('/');
         if !prefix.is_some_and(|prefix| prefix.split('/').all(is_name)) {

@@ -8,6 +8,7 @@ use crate::network::Network;
 use crate::rules::NETWORKS_MAX;
 use crate::rules::redirect::Redirect;
 use crate::rules::tcp::TcpService;
+use crate::text::is_alphanumeric_or;
 
 /// The most paths of a type. Routers compare each with the path of every request.
 const ROUTES_MAX: usize = 64;
@@ -52,12 +53,8 @@ static ROUTE: Table = Table {
 static PREFIX: Rule = Rule {
     expected: "the beginning of a URL's path without wildcards, such as /api",
     check: |text| {
-        let is_name = |name: &str| {
-            !name.trim_matches('.').is_empty()
-                && name
-                    .chars()
-                    .all(|one| one.is_ascii_alphanumeric() || "-._~@".contains(one))
-        };
+        let is_name =
+            |name: &str| !name.trim_matches('.').is_empty() && is_alphanumeric_or(name, "-._~@");
         let names = text.trim_end_matches('/').strip_prefix('/');
         require(
             text.len() <= LABEL_MAX_BYTES

@@ -5,6 +5,7 @@ use granit_parser::ErrorKind;
 use super::super::excerpt::advice;
 use super::super::tree::Position;
 use super::{Line, Mistake};
+use crate::text::is_alphanumeric_or;
 
 /// Characters that cannot begin a text without quotation marks.
 const SPECIAL: [char; 14] = [
@@ -57,9 +58,7 @@ fn reason<'a>(text: &'a str, kind: &ErrorKind) -> Option<Reason<'a>> {
     }
     if let Some(name) = text.strip_prefix('*')
         && matches!(kind, ErrorKind::UnknownAnchor)
-        && name
-            .chars()
-            .all(|part| part.is_ascii_alphanumeric() || "_-".contains(part))
+        && is_alphanumeric_or(name, "_-")
     {
         return Some(Reason::Anchor(name));
     }
