@@ -49,6 +49,12 @@ struct Checker<'faults> {
 }
 
 impl Checker<'_> {
+    /// Adds a fault at the position of a value.
+    fn report(&mut self, located: &LocatedValue<'_>, message: String) {
+        self.faults
+            .push(located.node.position, &located.path, message);
+    }
+
     fn shape(&mut self, located: &LocatedValue<'_>, shape: &'static Shape) {
         if self.faults.is_full() {
             return;
@@ -82,8 +88,7 @@ impl Checker<'_> {
             "found {}{odd}; expected {expected}",
             describe_node(located.node)
         );
-        self.faults
-            .push(located.node.position, &located.path, message);
+        self.report(located, message);
     }
 
     /// Reports a value that should be a mapping, with a hint if the intended text is recognizable.
@@ -92,8 +97,7 @@ impl Checker<'_> {
         match hint {
             Some(hint) => {
                 let message = format!("found {}: {hint}", describe_node(located.node));
-                self.faults
-                    .push(located.node.position, &located.path, message);
+                self.report(located, message);
             }
             None => self.unexpected(located, expected),
         }
@@ -187,8 +191,7 @@ impl Checker<'_> {
                 items.len(),
                 list.max
             );
-            self.faults
-                .push(located.node.position, &located.path, message);
+            self.report(located, message);
             return;
         }
         for (index, item) in items.iter().enumerate() {
@@ -300,8 +303,7 @@ impl Checker<'_> {
             };
             let odd = odd_character(located.node);
             let message = format!("found {}{odd}{explained}", describe_node(located.node));
-            self.faults
-                .push(located.node.position, &located.path, message);
+            self.report(located, message);
         }
     }
 
@@ -329,8 +331,7 @@ impl Checker<'_> {
             describe_node(located.node),
             choices.join(", ")
         );
-        self.faults
-            .push(located.node.position, &located.path, message);
+        self.report(located, message);
     }
 
     /// Rejects control characters: none is safe in arguments, variables and logs alike.

@@ -42,6 +42,13 @@ pub(super) struct UnreadableValue {
     pub(super) expected: &'static str,
 }
 
+const fn unreadable(node: &Node, expected: &'static str) -> UnreadableValue {
+    UnreadableValue {
+        position: node.position,
+        expected,
+    }
+}
+
 /// The value, or what could not be read.
 pub(super) type Read<T> = Result<T, UnreadableValue>;
 
@@ -119,9 +126,11 @@ fn add_build_of_system(
         let prepare = spec.prepare.get_or_insert_default();
         (prepare.apt, prepare.env) = (apt, env.clone());
     }
-    spec.store_volumes().then_some(()).ok_or(UnreadableValue {
-        position: application.position,
-        expected: "no service `image-volumes` next to volumes, which are stored under this name",
+    spec.store_volumes().then_some(()).ok_or_else(|| {
+        unreadable(
+            application,
+            "no service `image-volumes` next to volumes, which are stored under this name",
+        )
     })
 }
 
@@ -132,10 +141,7 @@ fn add_kept_paths(list: &Node, spec: &mut VersionSpec) -> Read<()> {
     let paths = paths.map(|node| KeptPath::parse(node.text().unwrap_or_default(), home));
     let paths: Result<Vec<KeptPath>, _> = paths.collect();
     let added = paths.and_then(|paths| spec.add_kept_paths(&paths));
-    added.map_err(|_| UnreadableValue {
-        position: list.position,
-        expected: "no `keep` together with a service `kept` that is not a directory, or with a `filesystemlinker` for a directory above or below a kept path",
-    })
+    added.map_err(|_| unreadable(list, "no `keep` together with a service `kept` that is not a directory, or with a `filesystemlinker` for a directory above or below a kept path"))
 }
 
 /// The instance types whose quantity `pm scale` sets.
@@ -313,10 +319,9 @@ fn health(node: &Node) -> Read<HealthSpec> {
 fn stop(node: Option<&Node>, grace: Span) -> Read<StopSpec> {
     let signal = match node.and_then(|node| node.get("signal")) {
         None => StopSpec::default().signal,
-        Some(signal) => StopSignal::parse(&text(signal)?).ok_or(UnreadableValue {
-            position: signal.position,
-            expected: "a signal",
-        })?,
+        Some(signal) => {
+            StopSignal::parse(&text(signal)?).ok_or_else(|| unreadable(signal, "a signal"))?
+        }
     };
     Ok(StopSpec {
         signal,
@@ -341,10 +346,8 @@ fn amount<T>(node: &Node, key: &str, parse: fn(&str) -> Option<T>) -> Read<Optio
         return Ok(None);
     };
     let read = value.text().and_then(parse);
-    read.map(Some).ok_or(UnreadableValue {
-        position: value.position,
-        expected: "a quantity",
-    })
+    read.map(Some)
+        .ok_or_else(|| unreadable(value, "a quantity"))
 }
 
 fn service(node: &Node) -> Read<ServiceSpec> {
@@ -407,18 +410,13 @@ fn json_value(node: &Node) -> Read<Value> {
     match &node.content {
         Content::List(items) => items.iter().map(|item| json_value(item)).collect(),
         Content::Map(_) => json_map(node).map(|map| Value::Object(map.into_iter().collect())),
-        Content::Scalar(scalar) => scalar.json().map_err(|expected| UnreadableValue {
-            position: node.position,
-            expected,
-        }),
+        Content::Scalar(scalar) => scalar.json().map_err(|expected| unreadable(node, expected)),
     }
 }
 
 fn require<'a>(node: &'a Node, key: &str) -> Read<&'a Node> {
-    node.get(key).ok_or(UnreadableValue {
-        position: node.position,
-        expected: "a mapping with every required key",
-    })
+    node.get(key)
+        .ok_or_else(|| unreadable(node, "a mapping with every required key"))
 }
 
 fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
@@ -429,26 +427,21 @@ fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<
 /// Parses each entry of a list of texts.
 fn parse_list<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Vec<T>> {
     let read = |item: &Node| {
-        item.text().and_then(&parse).ok_or(UnreadableValue {
-            position: item.position,
-            expected: "a valid entry of this list",
-        })
+        item.text()
+            .and_then(&parse)
+            .ok_or_else(|| unreadable(item, "a valid entry of this list"))
     };
     node.one_or_more(key).map(read).collect()
 }
 
 fn text(node: &Node) -> Read<String> {
-    node.text().map(str::to_owned).ok_or(UnreadableValue {
-        position: node.position,
-        expected: "text",
-    })
+    node.text()
+        .map(str::to_owned)
+        .ok_or_else(|| unreadable(node, "text"))
 }
 
 fn name<T>(node: &Node, parse: impl Fn(&str) -> Result<T, NameError>) -> Read<T> {
-    parse(&text(node)?).map_err(|error| UnreadableValue {
-        position: node.position,
-        expected: error.rule,
-    })
+    parse(&text(node)?).map_err(|error| unreadable(node, error.rule))
 }
 
 fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
@@ -459,10 +452,7 @@ fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
         .text()
         .and_then(parse_integer)
         .and_then(|number| u32::try_from(number).ok())
-        .ok_or(UnreadableValue {
-            position: value.position,
-            expected: "a whole number",
-        })
+        .ok_or_else(|| unreadable(value, "a whole number"))
 }
 
 fn boolean(node: &Node, key: &str) -> Read<bool> {
@@ -472,10 +462,7 @@ fn boolean(node: &Node, key: &str) -> Read<bool> {
     value
         .scalar()
         .and_then(Scalar::boolean)
-        .ok_or(UnreadableValue {
-            position: value.position,
-            expected: "true or false",
-        })
+        .ok_or_else(|| unreadable(value, "true or false"))
 }
 
 fn optional_span(node: Option<&Node>, key: &str) -> Read<Option<Span>> {
@@ -491,8 +478,5 @@ fn span(node: &Node, key: &str, default: Span) -> Read<Span> {
     value
         .text()
         .and_then(quantity::span)
-        .ok_or(UnreadableValue {
-            position: value.position,
-            expected: "a duration",
-        })
+        .ok_or_else(|| unreadable(value, "a duration"))
 }

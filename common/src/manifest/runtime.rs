@@ -45,50 +45,17 @@ pub const LATEST: &str = "latest";
 
 /// The runtimes, in the order in which editors offer them.
 pub(super) const RUNTIMES: &[KnownPlugin] = &[
-    KnownPlugin {
-        name: SHELL,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: STATIC,
-        parameters: Parameters::Table(&FILES),
-    },
-    KnownPlugin {
-        name: PYTHON,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: NODE,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: RUBY,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: PHP,
-        parameters: Parameters::Table(&FILES_OR_PROGRAM),
-    },
-    KnownPlugin {
-        name: JAVA,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: GO,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: IMAGE,
-        parameters: Parameters::Table(&super::format::image::PARAMETERS),
-    },
-    KnownPlugin {
-        name: LEGACY_NAMES[0].0,
-        parameters: Parameters::Table(&PROGRAM),
-    },
-    KnownPlugin {
-        name: LEGACY_NAMES[1].0,
-        parameters: Parameters::Table(&PROGRAM),
-    },
+    KnownPlugin::new(SHELL, &PROGRAM),
+    KnownPlugin::new(STATIC, &FILES),
+    KnownPlugin::new(PYTHON, &PROGRAM),
+    KnownPlugin::new(NODE, &PROGRAM),
+    KnownPlugin::new(RUBY, &PROGRAM),
+    KnownPlugin::new(PHP, &FILES_OR_PROGRAM),
+    KnownPlugin::new(JAVA, &PROGRAM),
+    KnownPlugin::new(GO, &PROGRAM),
+    KnownPlugin::new(IMAGE, &super::format::image::PARAMETERS),
+    KnownPlugin::new(LEGACY_NAMES[0].0, &PROGRAM),
+    KnownPlugin::new(LEGACY_NAMES[1].0, &PROGRAM),
 ];
 
 /// The parameter of runtimes that execute a command.

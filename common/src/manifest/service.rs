@@ -184,10 +184,7 @@ pub(super) const SERVICES: &[KnownPlugin] = &[
         name: PARAMETERS,
         parameters: Parameters::Free,
     },
-    KnownPlugin {
-        name: FILESYSTEM,
-        parameters: Parameters::Table(&Table { keys: &[] }),
-    },
+    KnownPlugin::new(FILESYSTEM, &Table { keys: &[] }),
 ];
 
 /// The credentials of a directory service.

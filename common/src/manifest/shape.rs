@@ -144,6 +144,14 @@ pub(super) struct KnownPlugin {
     pub(super) parameters: Parameters,
 }
 
+impl KnownPlugin {
+    /// A plugin that accepts only the parameters in `table`.
+    pub(super) const fn new(name: &'static str, table: &'static Table) -> Self {
+        let parameters = Parameters::Table(table);
+        Self { name, parameters }
+    }
+}
+
 /// The parameters of a plugin.
 #[derive(Debug)]
 pub(super) enum Parameters {

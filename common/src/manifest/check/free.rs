@@ -27,8 +27,7 @@ impl Checker<'_> {
                 "{} variables; at most {VARIABLES_MAX} are allowed",
                 entries.len()
             );
-            self.faults
-                .push(located.node.position, &located.path, message);
+            self.report(located, message);
             return;
         }
         for entry in entries {
@@ -84,16 +83,14 @@ impl Checker<'_> {
     fn free_form_scalar(&mut self, located: &LocatedValue<'_>, scalar: &Scalar) {
         if let Err(reason) = scalar.json() {
             let message = format!("found {}; {reason}", describe_node(located.node));
-            self.faults
-                .push(located.node.position, &located.path, message);
+            self.report(located, message);
         }
         if scalar.text.len() > TEXT_MAX_BYTES {
             let message = format!(
                 "a text of {} bytes; at most {TEXT_MAX_BYTES} are allowed",
                 scalar.text.len()
             );
-            self.faults
-                .push(located.node.position, &located.path, message);
+            self.report(located, message);
         }
         self.is_clean(&scalar.text, located.node.position, &located.path);
     }

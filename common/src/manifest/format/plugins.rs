@@ -3,9 +3,7 @@
 use super::super::extensions::EXTENSIONS;
 use super::super::rule::{self, Rule, require};
 use super::super::runtime::RUNTIMES;
-use super::super::shape::{
-    Key, KnownPlugin, List, Pairs, Parameters, Plugin, Shape, Table, UnknownPlugins,
-};
+use super::super::shape::{Key, KnownPlugin, List, Pairs, Plugin, Shape, Table, UnknownPlugins};
 use super::COMMANDS;
 use crate::manifest::service::{POSTGRES_VERSIONS, SERVICES};
 use crate::toolchain::{Tool, range};
@@ -67,22 +65,10 @@ pub(in super::super) static PREPARE_RUNTIME: Plugin = Plugin {
 pub(in super::super) static SCRIPT: Plugin = Plugin {
     table: &SCRIPT_TABLE,
     known: &[
-        KnownPlugin {
-            name: "paasmaker.prepare.shell",
-            parameters: Parameters::Table(&SCRIPT_PARAMETERS),
-        },
-        KnownPlugin {
-            name: "paasmaker.startup.shell",
-            parameters: Parameters::Table(&SCRIPT_PARAMETERS),
-        },
-        KnownPlugin {
-            name: PYTHON_PACKAGES,
-            parameters: Parameters::Table(&PACKAGES_PARAMETERS),
-        },
-        KnownPlugin {
-            name: PERSISTENT_DIRECTORIES,
-            parameters: Parameters::Table(&DIRECTORIES_PARAMETERS),
-        },
+        KnownPlugin::new("paasmaker.prepare.shell", &SCRIPT_PARAMETERS),
+        KnownPlugin::new("paasmaker.startup.shell", &SCRIPT_PARAMETERS),
+        KnownPlugin::new(PYTHON_PACKAGES, &PACKAGES_PARAMETERS),
+        KnownPlugin::new(PERSISTENT_DIRECTORIES, &DIRECTORIES_PARAMETERS),
     ],
     others: UnknownPlugins::Refused,
 };
@@ -90,10 +76,7 @@ pub(in super::super) static SCRIPT: Plugin = Plugin {
 /// `instances[].placement`.
 pub(in super::super) static PLACEMENT: Plugin = Plugin {
     table: &SCRIPT_TABLE,
-    known: &[KnownPlugin {
-        name: PLACEMENT_DEFAULT,
-        parameters: Parameters::Table(&PLACEMENT_PARAMETERS),
-    }],
+    known: &[KnownPlugin::new(PLACEMENT_DEFAULT, &PLACEMENT_PARAMETERS)],
     others: UnknownPlugins::Refused,
 };
 

@@ -9,7 +9,7 @@ use crate::secret::Secret;
 
 use super::super::format::default;
 use super::super::tree::Node;
-use super::{Read, UnreadableValue, integer, items, name, require, span, text};
+use super::{Read, integer, items, name, require, span, text, unreadable};
 
 /// Bytes of a uri or command to use in a generated name. The rest of the name is for a distinguishing number.
 const STEM_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
@@ -77,10 +77,7 @@ fn name_after(target: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
         .into_iter()
         .find(|candidate| taken.insert(candidate.clone()))
         .and_then(|name| CronName::parse(&name).ok())
-        .ok_or(UnreadableValue {
-            position: target.position,
-            expected: "a uri or a command",
-        })
+        .ok_or_else(|| unreadable(target, "a uri or a command"))
 }
 
 fn method(word: &str) -> Option<CronMethod> {
@@ -126,8 +123,7 @@ fn optional_text(node: &Node, key: &str) -> Read<Option<String>> {
 }
 
 fn parsed<T>(node: &Node, expected: &'static str, read: impl Fn(&str) -> Option<T>) -> Read<T> {
-    node.text().and_then(read).ok_or(UnreadableValue {
-        position: node.position,
-        expected,
-    })
+    node.text()
+        .and_then(read)
+        .ok_or_else(|| unreadable(node, expected))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::super::tree::Node;
-use super::{Read, UnreadableValue, boolean, items, name, require, text};
+use super::{Read, boolean, items, name, require, text, unreadable};
 use crate::id::ApplicationName;
 use crate::recipe::{Recipe, RecipeQuestion, RecipeVersion, parse_day};
 use crate::secret::SecretFormat;
@@ -48,10 +48,9 @@ pub(in super::super) fn secrets(root: &Node) -> Read<BTreeMap<String, SecretForm
     let entries = all.map(Node::entries).unwrap_or_default().iter();
     entries
         .map(|entry| {
-            let format = text(&entry.value)?.parse().map_err(|()| UnreadableValue {
-                position: entry.value.position,
-                expected: SecretFormat::EXPECTED,
-            })?;
+            let format = text(&entry.value)?
+                .parse()
+                .map_err(|()| unreadable(entry.value, SecretFormat::EXPECTED))?;
             Ok((entry.key.clone(), format))
         })
         .collect()

@@ -2,7 +2,7 @@
 
 use super::super::quantity;
 use super::super::tree::Node;
-use super::{Read, UnreadableValue, amount, integer, optional_span, span, text};
+use super::{Read, amount, integer, optional_span, span, text, unreadable};
 use crate::application::{InstanceTypeSpec, SandboxSpec, ScaleSpec, StaticFiles, StopSpec};
 use crate::id::InstanceTypeName;
 use crate::rules::RulesSpec;
@@ -35,11 +35,12 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
 
 /// The type that serves the `static` files of another. It has the same startup commands, which may write them.
 pub(super) fn file_server(node: &Node, of: &InstanceTypeSpec) -> Read<InstanceTypeSpec> {
-    let name =
-        InstanceTypeName::parse(&format!("{}-static", of.name)).map_err(|_| UnreadableValue {
-            position: node.position,
-            expected: "a shorter name of the instance type, because `-static` is added to it",
-        })?;
+    let name = InstanceTypeName::parse(&format!("{}-static", of.name)).map_err(|_| {
+        unreadable(
+            node,
+            "a shorter name of the instance type, because `-static` is added to it",
+        )
+    })?;
     let directories = node.entries().iter().map(|entry| {
         Ok((
             entry.key.trim_end_matches('/').to_owned(),
