@@ -77,7 +77,7 @@ pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
 pub(crate) struct CommandError(Box<ErrorDetails>);
 
 /// Everything known about an error.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct ErrorDetails {
     /// A stable code, for programs.
     pub(crate) code: String,
@@ -144,17 +144,8 @@ impl CommandError {
             code: code.to_owned(),
             action: action.into(),
             reason: reason.into(),
-            next: None,
-            output: String::new(),
-            is_output_shown: false,
-            faults: Vec::new(),
-            rendered: String::new(),
-            job: None,
-            failure: None,
-            story: JobStory::default(),
-            next_steps: Vec::new(),
             exit_code: EXIT_FAILED,
-            is_reported: false,
+            ..ErrorDetails::default()
         }))
     }
 

@@ -16,7 +16,7 @@ mod zone;
 
 use std::fmt;
 
-use derive_more::Display;
+use derive_more::{Display, Into};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -31,10 +31,11 @@ use pattern::Pattern;
 ///
 /// Once accepted, an expression is kept unchanged, even by a release that interprets it differently or cannot read it.
 /// If it cannot be read, it is never due.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display, Into)]
 #[serde(from = "String", into = "String")]
 #[display("{expression}")]
 pub struct Schedule {
+    #[into]
     expression: String,
     /// None if this release cannot read the expression.
     pattern: Option<Pattern>,
@@ -111,11 +112,5 @@ impl From<String> for Schedule {
             expression,
             pattern,
         }
-    }
-}
-
-impl From<Schedule> for String {
-    fn from(schedule: Schedule) -> Self {
-        schedule.expression
     }
 }

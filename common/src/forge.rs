@@ -5,8 +5,7 @@
 pub mod api;
 pub mod checks;
 
-use std::fmt;
-
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,7 +16,7 @@ const STATUS_NAME: &str = "paasmaker";
 const DESCRIPTION_MAX_CHARACTERS: usize = 140;
 
 /// A kind of forge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(rename_all = "lowercase")]
 pub enum Forge {
     /// github.com, or GitHub Enterprise Server.
@@ -101,16 +100,6 @@ pub struct StatusRequest {
     pub authorization: (&'static str, &'static str),
     /// The body, in JSON.
     pub body: Value,
-}
-
-impl fmt::Display for Forge {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::GitHub => "GitHub",
-            Self::GitLab => "GitLab",
-            Self::Gitea => "Gitea",
-        })
-    }
 }
 
 impl Forge {

@@ -30,7 +30,7 @@ pub const PROGRAMS_CREDENTIAL: &str = "programs";
 pub const MAJOR_VARIABLE: &str = "SERVER_MAJOR";
 
 /// A tool that a runtime needs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ToolSpec {
     /// The name of the tool, such as `node`.
     pub name: String,
@@ -134,10 +134,7 @@ impl ToolSpec {
         Self {
             name: name.to_owned(),
             wanted: wanted.to_owned(),
-            series: None,
-            is_optional: false,
-            is_left_out: false,
-            toolchain: None,
+            ..Self::default()
         }
     }
 

@@ -43,7 +43,7 @@ const PACEMAKERS_MAX: usize = 16;
 pub struct NodeDirectory(LockedDirectory);
 
 /// The node's own record.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NodeRecord {
     /// A random key, created once, by which the cluster recognizes the node.
     pub key: String,
@@ -195,9 +195,7 @@ impl NodeDirectory {
         }
         let record = NodeRecord {
             key: random_text()?,
-            node: None,
-            given: NodeSettings::default(),
-            found: None,
+            ..NodeRecord::default()
         };
         self.save_record(&record)?;
         Ok(record)

@@ -124,12 +124,10 @@ pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> 
     let action = format!("run `{program}` in instance {instance}");
     let request = RunRequest {
         command: arguments.command.clone(),
-        instance_type: None,
-        release: None,
         instance: Some(instance),
         keeps_output: !io::stdout().is_terminal(),
-        skips_startup: false,
         terminal: terminal(),
+        ..RunRequest::default()
     };
     run_attached(connection, application, request, action).await
 }

@@ -223,13 +223,10 @@ fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
     command.extend(target.service.iter().map(ToString::to_string));
     RunRequest {
         command,
-        instance_type: None,
-        release: None,
-        instance: None,
         keeps_output: true,
         // Startup commands may need the data that is to be imported, or create it themselves.
         skips_startup: true,
-        terminal: None,
+        ..RunRequest::default()
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Logins {
 }
 
 /// The login to one cluster.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Login {
     /// The bearer token.
     pub(crate) token: String,
@@ -57,11 +57,7 @@ impl Login {
         Self {
             token,
             authority,
-            endpoints: Vec::new(),
-            refreshed: Timestamp::default(),
-            machines: BTreeMap::new(),
-            upgrade: None,
-            answered: None,
+            ..Self::default()
         }
     }
 }

@@ -71,7 +71,7 @@ fn expression(text: &str) -> String {
 }
 
 /// Keeps the newest of the lines that it is given.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LastLines {
     /// By position, and then by arrival, because requests may share a position.
     lines: BTreeMap<(LinePosition, u64), LogLine>,
@@ -85,10 +85,8 @@ impl LastLines {
     #[must_use]
     pub fn new(limit: u32) -> Self {
         Self {
-            lines: BTreeMap::new(),
-            arrivals: 0,
-            bytes: 0,
             limit: limit as usize,
+            ..Self::default()
         }
     }
 

@@ -1,8 +1,8 @@
 //! Applications and their versions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
+use derive_more::Display;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -152,8 +152,9 @@ pub struct ApplicationFilter {
 }
 
 /// An action on a version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(rename_all = "snake_case")]
+#[display(rename_all = "snake_case")]
 pub enum VersionAction {
     /// Start its instances, next to those of the current version.
     Start,
@@ -163,17 +164,6 @@ pub enum VersionAction {
     Promote,
     /// Remove its instances.
     Deregister,
-}
-
-impl fmt::Display for VersionAction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Start => "start",
-            Self::Stop => "stop",
-            Self::Promote => "promote",
-            Self::Deregister => "deregister",
-        })
-    }
 }
 
 /// A request to deploy a source that was uploaded before.

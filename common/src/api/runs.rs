@@ -50,7 +50,7 @@ pub const HEART_RUN: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
 .waits();
 
 /// A request to run a one-off command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RunRequest {
     /// The program and its arguments; they are not passed through a shell.

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-use derive_more::Display;
+use derive_more::{Display, Into};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -33,10 +33,11 @@ const NAME_MAX_BYTES: usize = 256;
 /// The time zone database is part of the program, so a name has the same meaning on every node with the same release.
 /// Once accepted, a name is kept unchanged, even by a release that does not know it. Then nothing is ever due in that
 /// zone.
-#[derive(Clone, Serialize, Deserialize, JsonSchema, Display)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema, Display, Into)]
 #[serde(from = "String", into = "String")]
 #[display("{name}")]
 pub struct Zone {
+    #[into]
     name: String,
     time_zone: Option<TimeZone>,
 }
@@ -225,11 +226,5 @@ impl From<String> for Zone {
     fn from(name: String) -> Self {
         let time_zone = look_up(&name);
         Self { name, time_zone }
-    }
-}
-
-impl From<Zone> for String {
-    fn from(zone: Zone) -> Self {
-        zone.name
     }
 }

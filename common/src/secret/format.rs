@@ -1,7 +1,8 @@
 //! The formats of generated secrets.
 
-use std::fmt;
 use std::str::FromStr;
+
+use derive_more::Display;
 
 /// The shortest and the longest length. Templates ask for up to 756 bytes, for the key file of a MongoDB.
 const LENGTHS: std::ops::RangeInclusive<usize> = 1..=1024;
@@ -10,17 +11,22 @@ const BASE64: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123
 const HEX: &[u8] = b"0123456789abcdef";
 
 /// The format of a generated secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
 pub enum SecretFormat {
     /// This many letters and digits.
+    #[display("alphanumeric:{_0}")]
     Alphanumeric(usize),
     /// This many lower-case letters, which are valid in any user name.
+    #[display("letters:{_0}")]
     Letters(usize),
     /// This many hexadecimal digits.
+    #[display("hex:{_0}")]
     Hex(usize),
     /// This many bytes, in Base64.
+    #[display("base64:{_0}")]
     Base64(usize),
     /// A random UUID.
+    #[display("uuid")]
     Uuid,
 }
 
@@ -78,18 +84,6 @@ impl FromStr for SecretFormat {
             "base64" => Ok(Self::Base64(length)),
             "uuid" => Ok(Self::Uuid),
             _ => Err(()),
-        }
-    }
-}
-
-impl fmt::Display for SecretFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Alphanumeric(length) => write!(f, "alphanumeric:{length}"),
-            Self::Letters(length) => write!(f, "letters:{length}"),
-            Self::Hex(length) => write!(f, "hex:{length}"),
-            Self::Base64(length) => write!(f, "base64:{length}"),
-            Self::Uuid => f.write_str("uuid"),
         }
     }
 }

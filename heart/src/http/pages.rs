@@ -25,10 +25,8 @@ async fn get_page(
         Some(server) => server.get(&request).await,
         // Not an error of this route, because the leader lets a release pass if it cannot ask the heart.
         None => PageResponse {
-            status: None,
-            has_timed_out: false,
             description: "no response (its process is not running)".to_owned(),
-            output_tail: String::new(),
+            ..PageResponse::default()
         },
     };
     if !response.works() {

@@ -24,6 +24,7 @@ use common::assignment::Subject;
 use common::id::InstanceId;
 use common::instance::Failure;
 use common::toolchain::Toolchain;
+use derive_more::Deref;
 use pacemaker_client::Client;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
@@ -61,7 +62,8 @@ const REMOVALS_MAX: usize = 4;
 pub(crate) const EVENTS_MAX: usize = 1024;
 
 /// The executor of all tasks; cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deref)]
+#[deref(forward)]
 pub(crate) struct Executor(Arc<Shared>);
 
 /// What the tasks share.
@@ -101,14 +103,6 @@ pub(crate) struct Shared {
     pub(crate) toolchain_channel: ToolchainChannel,
     /// The toolchains that this heart has fetched, and when. It is locked while a script uses the cache that all share.
     pub(crate) fetched_toolchains: tokio::sync::Mutex<Vec<(Instant, Toolchain)>>,
-}
-
-impl std::ops::Deref for Executor {
-    type Target = Shared;
-
-    fn deref(&self) -> &Shared {
-        &self.0
-    }
 }
 
 impl Executor {

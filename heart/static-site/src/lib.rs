@@ -73,7 +73,7 @@ const HEADERS_MAX: usize = 272;
 const DRAIN_LIMIT: Duration = Duration::from_secs(3600);
 
 /// The site to serve.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Site {
     /// The application's directory. Links that lead out of it are not followed.
     pub project: PathBuf,
@@ -103,11 +103,7 @@ impl Site {
         Self {
             project,
             document_root,
-            package: None,
-            data: None,
-            php: None,
-            mounts: Vec::new(),
-            is_immutable: false,
+            ..Self::default()
         }
     }
 

@@ -127,11 +127,9 @@ async fn read_variables(
     let request = RunRequest {
         command: ["env", "-0"].map(str::to_owned).into(),
         instance_type,
-        release: None,
-        instance: None,
         keeps_output: true,
         skips_startup: true,
-        terminal: None,
+        ..RunRequest::default()
     };
     let printed = output_of(&connection.client, id, request).await?;
     let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));

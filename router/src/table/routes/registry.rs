@@ -116,13 +116,11 @@ impl Registry {
             cluster: table.cluster.as_str().into(),
             generation,
             exact: HashMap::with_capacity(table.routes.len()),
-            wildcards: HashMap::new(),
-            backends: Box::default(),
             api: table.api.clone(),
             previous_apis: table.former_apis.clone(),
             redirects: table.routes.values().any(|route| route.https.redirect),
             has_rules: table.has_rules,
-            ports: BTreeMap::new(),
+            ..CompiledTable::default()
         };
         self.rules.begin(table);
         let mut statistics = HashMap::new();
