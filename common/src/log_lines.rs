@@ -63,7 +63,8 @@ impl LineSplitter {
 }
 
 /// The length of the text without an incomplete character at its end.
-fn complete_utf8_len(text: &[u8]) -> usize {
+#[must_use]
+pub fn complete_utf8_len(text: &[u8]) -> usize {
     match std::str::from_utf8(text) {
         Err(error) if error.error_len().is_none() => error.valid_up_to(),
         Ok(_) | Err(_) => text.len(),

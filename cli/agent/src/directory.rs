@@ -118,12 +118,8 @@ impl LockedDirectory {
     /// Removes a file from the directory, if it exists.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path.join(name);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::new(format!("remove {}", path.display()), error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        host::remove_file_if_present(&path)
+            .map_err(|error| Error::new(format!("remove {}", path.display()), error))
     }
 }
 

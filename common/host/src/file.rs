@@ -8,6 +8,8 @@ use std::process;
 
 use rustix::io::Errno;
 
+use crate::removal::remove_file_if_present;
+
 /// Replaces a file that only its owner may read. When this returns, the content is on the disk under this name, and so are
 /// the directories above it. If it fails, the former file is unchanged. Blocks.
 ///
@@ -38,11 +40,8 @@ pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
 /// # Errors
 /// When it cannot be created.
 pub fn create_private(path: &Path) -> io::Result<File> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        // An existing file would keep its mode.
-        Ok(()) | Err(_) => {}
-    }
+    // An existing file would keep its mode.
+    remove_file_if_present(path)?;
     OpenOptions::new()
         .write(true)
         .create_new(true)

@@ -27,7 +27,7 @@ pub use interval::{INTERVALS_VARIABLE, Interval};
 pub use listeners::listeners_of;
 pub use mount::check_mounted;
 pub use random::random_below;
-pub use removal::remove_if_present;
+pub use removal::{remove_file_if_present, remove_if_present};
 pub use size::directory_size;
 pub use tasks::{
     BoxedTask, aligned_ticker, blocking, boxed, delay, next_aligned_tick, spawn, spawn_blocking,

@@ -35,6 +35,17 @@ pub fn remove_if_present(path: &Path) -> io::Result<()> {
     fs::remove_dir(path)
 }
 
+/// Removes a file, if it exists.
+///
+/// # Errors
+/// If it cannot be removed, or is a directory.
+pub fn remove_file_if_present(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
 /// A tree that is being removed.
 struct TreeRemoval {
     top: OwnedFd,

@@ -2,9 +2,7 @@
 //!
 //! Decisions take a [`Moment`] as an argument; only the code around them reads a [`Clock`].
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use common::time::{Span, Timestamp};
+use common::time::Span;
 use rustix::time::{ClockId, clock_gettime};
 
 /// A point in time, milliseconds after the heart's start.
@@ -74,12 +72,4 @@ impl Clock {
     pub(crate) const fn boot_time(self, moment: Moment) -> BootTime {
         BootTime(self.start.0.saturating_add(moment.0))
     }
-}
-
-/// Wall-clock time, for texts that people read; it may be set back at any time.
-pub(crate) fn wall_clock() -> Timestamp {
-    let since_epoch = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }

@@ -10,10 +10,10 @@ use common::assignment::{AssignedInstance, Assignment};
 use common::id::ApplicationId;
 use common::time::{Span, Timestamp};
 use logs::StoredLog;
+use node::tls::wall_clock;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::follow::Assignments;
-use crate::machine::clock::wall_clock;
 use crate::machine::directories::{Directories, WorkDirectory};
 
 /// The time between two checks of the limits. In between, each shim keeps its own log within the size,

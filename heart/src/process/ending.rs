@@ -8,13 +8,13 @@ use std::time::SystemTime;
 
 use common::size::ByteSize;
 use common::time::{Span, Timestamp};
+use node::tls::wall_clock;
 
 use super::last_output;
 use super::runs::{EVICTED_MARKER, LOGGED_MARKER};
 use super::shim::{
     Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
 };
-use crate::machine::clock::wall_clock;
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{LimitEvents, Sandbox};
 

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use anstream::adapter::strip_str;
 use common::instance::OUTPUT_TAIL_MAX_BYTES;
+use common::log_lines::complete_utf8_len;
 
 use super::shim::log;
 
@@ -58,19 +59,11 @@ fn read(log_directory: &Path, start: u64) -> io::Result<String> {
     if line_begin + head == from {
         output.extend_from_slice(&rest);
     } else {
-        output.truncate(char_boundary(&output));
+        output.truncate(complete_utf8_len(&output));
         output.extend_from_slice(OMITTED.as_bytes());
         output.extend(rest.into_iter().skip_while(|byte| is_continuation(*byte)));
     }
     Ok(last_screen(&output))
-}
-
-/// The length of a text without an incomplete character at its end.
-fn char_boundary(text: &[u8]) -> usize {
-    match std::str::from_utf8(text) {
-        Err(error) if error.error_len().is_none() => error.valid_up_to(),
-        Ok(_) | Err(_) => text.len(),
-    }
 }
 
 /// True for all bytes of a character except the first.

@@ -86,11 +86,8 @@ impl CertificateFile {
 
     /// Deletes the certificates, so that no later start uses them.
     pub(crate) fn discard(&self) {
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::error!(path = %self.path.display(), %error, "could not delete the saved certificates: a restart would use them");
-            }
-            Ok(()) | Err(_) => {}
+        if let Err(error) = host::remove_file_if_present(&self.path) {
+            tracing::error!(path = %self.path.display(), %error, "could not delete the saved certificates: a restart would use them");
         }
     }
 }

@@ -104,11 +104,8 @@ impl TableFile {
     /// Deletes the table, so that no later start uses it.
     pub(crate) fn discard(&self) {
         for path in [&self.path, &self.unsynced] {
-            match std::fs::remove_file(path) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    tracing::error!(path = %path.display(), %error, "could not delete the saved routing table: a restart would use it");
-                }
-                Ok(()) | Err(_) => {}
+            if let Err(error) = host::remove_file_if_present(path) {
+                tracing::error!(path = %path.display(), %error, "could not delete the saved routing table: a restart would use it");
             }
         }
     }

@@ -90,7 +90,7 @@ impl NodeIdentity {
             fs::read_to_string(directory.join(name)).is_ok_and(|found| found == text)
         };
         if !is_stored(KEY_FILE, &self.key) || !is_stored(AUTHORITY_FILE, &self.authority) {
-            remove(&directory.join(CERTIFICATE_FILE)).map_err(wrap)?;
+            host::remove_file_if_present(&directory.join(CERTIFICATE_FILE)).map_err(wrap)?;
             write(KEY_FILE, &self.key)?;
             write(AUTHORITY_FILE, &self.authority)?;
         }
@@ -110,11 +110,4 @@ impl NodeIdentity {
 /// The first certificate in a PEM text.
 pub(crate) fn read_certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| TlsError::NoCertificate)
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
 }

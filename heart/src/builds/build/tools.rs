@@ -8,13 +8,13 @@ use common::assignment::AssignedBuild;
 use common::instance::{Failure, FailureCode};
 use common::toolchain::tools::Origin;
 use common::toolchain::{Tool, ToolSpec, Toolchain, range};
+use node::tls::wall_clock;
 use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, aborted, pack};
 use crate::failure::failure;
 use crate::instances::execute::Shared;
 use crate::instances::local::Event;
-use crate::machine::clock::wall_clock;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
 use crate::packages::fetch::Lease;

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use common::time::Timestamp;
+use host::remove_file_if_present;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -107,7 +108,7 @@ impl ProcessRecord {
     /// Removes the record, unless it belongs to another run.
     pub(crate) fn remove(&self, run_directory: &Path) -> io::Result<()> {
         match Self::read(run_directory)? {
-            Some(found) if found == *self => remove_if_present(&run_directory.join(PROCESS)),
+            Some(found) if found == *self => remove_file_if_present(&run_directory.join(PROCESS)),
             _ => Ok(()),
         }
     }
@@ -130,16 +131,8 @@ impl ExitRecord {
 
 /// Removes the records of an earlier run.
 pub(crate) fn remove_all(run_directory: &Path) -> io::Result<()> {
-    remove_if_present(&run_directory.join(PROCESS))?;
-    remove_if_present(&run_directory.join(EXIT))
-}
-
-/// Removes a file, if it exists.
-pub(crate) fn remove_if_present(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    remove_file_if_present(&run_directory.join(PROCESS))?;
+    remove_file_if_present(&run_directory.join(EXIT))
 }
 
 fn read<Record: DeserializeOwned>(path: &Path) -> io::Result<Option<Record>> {

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use common::application::StopSignal;
 use common::id::InstanceId;
 use common::time::Span;
-use host::create_private;
+use host::{create_private, remove_file_if_present};
 use serde::{Deserialize, Serialize};
 
 use super::lease::Lease;
 use super::log::{self, LogLimits};
-use super::record::{self, remove_if_present};
+use super::record;
 use super::secrets::Secrets;
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
@@ -154,7 +154,7 @@ impl Specification {
 
 /// Removes the specification from a run directory, if there is one.
 pub(crate) fn remove(run_directory: &Path) -> io::Result<()> {
-    remove_if_present(&run_directory.join(FILE_NAME))
+    remove_file_if_present(&run_directory.join(FILE_NAME))
 }
 
 impl StoredSpecification {

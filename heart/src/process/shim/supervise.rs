@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use common::application::StopSignal;
 use nix::sys::signalfd::SignalFd;
+use node::tls::wall_clock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
@@ -22,7 +23,6 @@ use super::specification::{Specification, StoredSpecification};
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
 use super::{prepare, tree};
-use crate::machine::clock::wall_clock;
 use crate::sandbox::{LimitEvents, Sandbox};
 
 /// The delay after a failed write of output or of the record.

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use logs::{Segment, TimeWriter, length, read, segments};
+use node::tls::wall_clock;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::pipe::{SpliceFlags, splice};
@@ -19,7 +20,6 @@ use rustix::pipe::{SpliceFlags, splice};
 use super::LogLimits;
 use super::masker::Masker;
 use super::masks::Masks;
-use crate::machine::clock::wall_clock;
 
 /// The most that one call moves, so that signals and rotation are handled in time.
 const STEP_BYTES: u64 = 1 << 20;
