@@ -77,6 +77,7 @@ pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
 pub(crate) struct CommandError(Box<ErrorDetails>);
 
 /// Everything known about an error.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct ErrorDetails {
     /// A stable code, for programs.
@@ -88,7 +89,6 @@ pub(crate) struct ErrorDetails {
     #[serde(rename = "why")]
     pub(crate) reason: String,
     /// What to do next.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<String>,
     /// The last lines that the failed program printed.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -103,10 +103,8 @@ pub(crate) struct ErrorDetails {
     #[serde(skip)]
     pub(crate) rendered: String,
     /// The job that failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) job: Option<JobId>,
     /// The failure of that job.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<JobFailure>,
     /// The facts that the job began with.
     #[serde(flatten)]

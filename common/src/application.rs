@@ -346,13 +346,12 @@ impl Default for StopSpec {
 }
 
 /// How long a router waits for an instance. The router's own limits apply to missing values.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TimeoutsSpec {
     /// The time from the end of a request to the head of its response.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer: Option<Span>,
     /// The time between two parts of a response, or of the data on an upgraded connection.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle: Option<Span>,
 }
 
@@ -403,19 +402,16 @@ impl Default for LogRetention {
 }
 
 /// The resources that an instance may use. The node's own limits apply to missing values.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Limits {
     /// Memory in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
     /// Processor time in thousandths of a core.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_milli: Option<u32>,
     /// The number of processes and threads.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pids: Option<u32>,
     /// Disk space for what it writes in addition to its package, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<u64>,
 }
 
@@ -503,6 +499,20 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
+    /// A service without any options.
+    #[must_use]
+    pub fn new(name: ServiceName, plugin: PluginName) -> Self {
+        Self {
+            name,
+            plugin,
+            parameters: Hidden::default(),
+            env: BTreeMap::new(),
+            extensions: Vec::new(),
+            standby: false,
+            version: None,
+        }
+    }
+
     /// True if it has data that only the platform stores.
     #[must_use]
     pub fn has_data(&self) -> bool {

@@ -190,6 +190,7 @@ pub struct AssignedInstance {
 }
 
 /// The owner of an instance or a build: the content of `PM_METADATA` without the node's tags.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Subject {
     /// `application_id`.
@@ -210,10 +211,8 @@ pub struct Subject {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub urls: BTreeMap<InstanceTypeName, String>,
     /// When the version was deployed. Files without a time get this one. None if the pacemaker does not send it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployed: Option<Timestamp>,
     /// The version whose files these are, if this one only repeats it, for example with other settings.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_of: Option<VersionId>,
 }
 

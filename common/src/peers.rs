@@ -34,6 +34,7 @@ pub struct AssignedNetwork {
 }
 
 /// A type or a service, as a process in its own network reaches it.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Peer {
     /// Its names, the usual one first.
@@ -52,10 +53,8 @@ pub struct Peer {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_all_ports: bool,
     /// The time without connections after which its instances sleep.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep: Option<Span>,
     /// The port of a managed server on the same machine, which needs no relay.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_port: Option<u16>,
 }
 

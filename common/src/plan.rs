@@ -6,20 +6,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// One line of a plan.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanItem {
     /// The attention that it needs.
     pub kind: PlanItemKind,
     /// The file that it comes from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     /// The line in that file, from 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<u32>,
     /// The item in words.
     pub text: String,
     /// The part of the application that a conclusion decides.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<PlanTopic>,
 }
 

@@ -10,32 +10,28 @@ use crate::revision::Revision;
 use crate::secret::Secret;
 
 /// The credentials for reading a repository; empty for a public one.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Keys {
     /// The user name for `password`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// For HTTPS: a password or a token, which is also used to report the status of commits to the forge.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
     /// For ssh: a private key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_key: Option<Secret>,
     /// For SSH: the host's key, as in `known_hosts`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
 }
 
 /// The place of an application in a repository that has several.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProjectFolder {
     /// The directory to deploy; the whole repository if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
     /// The manifest, relative to that directory or else to the repository; `manifest.yml` if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
 }
 
@@ -73,20 +69,19 @@ pub struct FetchTask {
 }
 
 /// The result of such a task.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Fetched {
     /// The commit that was fetched.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
     /// The version that was deployed from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<VersionNumber>,
     /// The URL of the deployed application.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }
 
 /// The reason why a commit was not deployed.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FetchError {
@@ -95,13 +90,11 @@ pub struct FetchError {
     /// The reason in words.
     pub why: String,
     /// The advice.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// The end of the failed program's output, or the faults of a file.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub output: String,
     /// The job that failed, if the deployment began.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
 }
 

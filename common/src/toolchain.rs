@@ -30,6 +30,7 @@ pub const PROGRAMS_CREDENTIAL: &str = "programs";
 pub const MAJOR_VARIABLE: &str = "SERVER_MAJOR";
 
 /// A tool that a runtime needs.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ToolSpec {
     /// The name of the tool, such as `node`.
@@ -37,7 +38,6 @@ pub struct ToolSpec {
     /// A version, a range, or [`ANY`].
     pub wanted: String,
     /// The series that is preferred over the current long-term release, such as the one that ran before.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub series: Option<String>,
     /// True if the node's own program may be used if the toolchain cannot be fetched.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -46,7 +46,6 @@ pub struct ToolSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_left_out: bool,
     /// None until a build has chosen it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub toolchain: Option<Toolchain>,
 }
 

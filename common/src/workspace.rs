@@ -71,17 +71,15 @@ impl WorkspacePolicy {
 }
 
 /// What the applications of a workspace may use together, or what they are using.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WorkspaceLimits {
     /// The number of instances.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instances: Option<u64>,
     /// The sum of the instances' `limits.memory`, in bytes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
     /// The number of services.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub services: Option<u64>,
 }
 

@@ -27,12 +27,12 @@ pub(crate) struct Logins {
 }
 
 /// The login to one cluster.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Login {
     /// The bearer token.
     pub(crate) token: String,
     /// The certificate of the cluster's authority (PEM), for https.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) authority: Option<String>,
     /// The URLs of the pacemakers, as far as known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -44,10 +44,8 @@ pub(crate) struct Login {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) machines: BTreeMap<u64, Option<String>>,
     /// The target version of an unfinished upgrade, and the healthy instances of each type before it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) upgrade: Option<(String, BTreeMap<String, usize>)>,
     /// The pacemaker that answered last, so that commands do not wait for a dead one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) answered: Option<String>,
 }
 

@@ -167,6 +167,7 @@ pub enum VersionAction {
 }
 
 /// A request to deploy a source that was uploaded before.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeployRequest {
@@ -179,10 +180,8 @@ pub struct DeployRequest {
     /// If false, start the version next to the current one without promoting it.
     pub promote: bool,
     /// The commit that the source was taken from. Pacemakers of the first release refuse this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
     /// Where the source comes from. Pacemakers of the first two releases refuse this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
     /// Paths to keep unless the application has a database, for a manifest that `pm` concluded from the project.
     /// Pacemakers of the first two releases refuse this field.
@@ -204,7 +203,6 @@ pub struct DeployRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     pub project: ProjectFacts,
     /// The `id` of a dry run. If the comparison has changed since, the request is refused with `comparison_stale`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirms: Option<Digest>,
 }
 
@@ -410,6 +408,7 @@ pub struct ApplicationView {
 }
 
 /// A service of an application.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceView {
     /// The service's name, as in `PM_SERVICES`.
@@ -418,18 +417,14 @@ pub struct ServiceView {
     pub plugin: PluginName,
     /// The type of service, whichever offer provides it: `paasmaker.service.redis` for every Redis. Omitted if the
     /// offer is gone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<PluginName>,
     /// False if the current version does not use the service. Its data is kept.
     pub is_used: bool,
     /// Why the data is missing, and which commands help. Set if the node that stored it was removed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
     /// The application that runs the database server, if it is a managed server.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<ApplicationName>,
     /// The application that owns the service, if it is another one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<ApplicationName>,
     /// The backups, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -438,34 +433,26 @@ pub struct ServiceView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_files: Vec<super::services::EarlierFiles>,
     /// The backup schedule.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<BackupPlan>,
     /// The operation on its data that is in progress.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub under_way: Option<OrderView>,
     /// The result of the last operation on its data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<EndedOrder>,
     /// The last test restore, and before it the last full one that succeeded, if that is another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tests: Vec<TestRestore>,
     /// The last upgrade of its managed server, as long as the old data is kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgraded: Option<UpgradeView>,
     /// The standby of its data, if one is wanted or is being removed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::standby::StandbyView>,
     /// The copies of its data: the current ones, and then the others in the order in which a recovery prefers them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<DataCopy>,
     /// The cost of losing its machine, and the commands that help.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub risk: Option<String>,
     /// The end of `risk` that says how to reduce it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub risk_advice: Option<String>,
     /// The job that is working on its data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
 }
 
@@ -499,6 +486,7 @@ impl ServiceView {
 }
 
 /// A version.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VersionView {
     /// The version's ID, unique across applications.
@@ -508,29 +496,23 @@ pub struct VersionView {
     /// How far its deployment has got.
     pub state: VersionState,
     /// The recipe that it was installed from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recipe: Option<crate::recipe::RecipeVersion>,
     /// True for the version that receives the requests.
     pub is_current: bool,
     /// When it was deployed.
     pub created: Timestamp,
     /// The user or token that deployed it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// The version whose code this one runs again, after a restart or a change of settings.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<VersionNumber>,
     /// What changed in the settings.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
     /// The variables that this change has set (`true`) or unset (`false`).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed_variables: BTreeMap<VariableName, bool>,
     /// The commit that it was built from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
     /// Why the cluster went back to the previous version automatically.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retreat: Option<String>,
     /// True if the version has never been current: it failed, was aborted, or was deployed without being promoted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -559,12 +541,12 @@ pub enum VersionState {
 }
 
 /// An instance type of a version.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceTypeView {
     /// The name of the instance type.
     pub name: InstanceTypeName,
     /// Its image with the digest, or its Dockerfile.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// True if its variables refer to settings, as those of a compose file do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -576,13 +558,11 @@ pub struct InstanceTypeView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
     /// True if it has hostnames. Older clusters leave this out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_public: Option<bool>,
     /// True if newer images are deployed automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto_update: bool,
     /// The port on which it listens in its own network.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
     /// The intended number of instances.
     pub quantity: u32,

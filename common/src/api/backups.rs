@@ -135,6 +135,7 @@ pub enum TestDepth {
 }
 
 /// The result of restoring a backup into an empty place, which was then removed.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TestRestore {
     /// The number of the backup, or 0 for the archive.
@@ -146,10 +147,8 @@ pub struct TestRestore {
     /// Its duration, in milliseconds.
     pub took: Span,
     /// The contents of the restored copy, such as `12 tables, 3401 rows`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<String>,
     /// Why it failed; omitted if it succeeded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
 

@@ -55,16 +55,15 @@ pub struct BucketRequest {
 }
 
 /// A bucket of Amazon S3 or a compatible service.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Bucket {
     /// `s3://bucket/prefix`.
     pub url: String,
     /// The endpoint, such as `https://s3.example.com`, if it is not Amazon's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
     /// The region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// The access key ID.
     pub access_key: String,

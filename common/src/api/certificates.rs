@@ -72,6 +72,7 @@ pub struct AuthorityRequest {
 }
 
 /// A certificate authority.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
 pub enum NewAuthority {
@@ -80,17 +81,13 @@ pub enum NewAuthority {
         /// The URL of its ACME directory.
         directory: String,
         /// The address that it may send messages about certificates to.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         email: Option<String>,
         /// The CA certificates, in PEM, that signed the certificate of the ACME server, if systems do not trust them
         /// already.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         roots: Option<String>,
         /// The port on which it validates hostnames; 80 if omitted.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         port: Option<u16>,
         /// The account at an authority that signs only for its customers (external account binding).
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         customer: Option<NewExternalAccount>,
     },
     /// The cluster itself. Browsers must be set up to trust it.
@@ -121,13 +118,12 @@ pub struct CertificatesView {
 }
 
 /// The authority that signs certificates.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuthorityView {
     /// The URL of its ACME directory; omitted for the cluster's own authority.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
     /// The CA certificate, in PEM, that browsers must trust; omitted if they already do.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
 }
 

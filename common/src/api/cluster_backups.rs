@@ -60,14 +60,13 @@ pub struct RiskRequest {
 }
 
 /// A request for a backup into the bucket.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterBackupRequest {
     /// The passphrase that restoring this backup and later ones needs. Required the first time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passphrase: Option<Secret>,
     /// The time between two backups from now on. If omitted, the schedule stays as it is.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<Span>,
     /// True to back up all services first, as scheduled backups do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

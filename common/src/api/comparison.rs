@@ -17,18 +17,17 @@ pub fn dry_run_path(path: &str) -> String {
 }
 
 /// The response to a dry run.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DryRun {
     /// The effects that the request would have.
     pub comparison: Vec<Difference>,
     /// The ID of the comparison, which a deployment can name in `confirms`. Older pacemakers have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<Digest>,
     /// The conclusions, notices and warnings of a deployment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<PlanItem>,
     /// The first steps of a recipe that would be installed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_steps: Option<String>,
 }
 

@@ -7,22 +7,20 @@ use crate::id::NodeId;
 use crate::time::Timestamp;
 
 /// A copy of a service's data.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DataCopy {
     /// The kind of copy.
     pub kind: CopyKind,
     /// Its number, if it is a backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<u64>,
     /// The time of its data; omitted if it is current.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Timestamp>,
     /// Its location, such as `on node 2` or `in the bucket`.
     pub location: String,
     /// The nodes that have it. It survives the loss of all but one of them. Empty if it is outside the cluster.
     pub nodes: Vec<NodeId>,
     /// Whether it passed a full test restore; omitted if it was not tested.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_proven: Option<bool>,
 }
 

@@ -56,18 +56,18 @@ pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<Domain
     .role(UserRole::Developer);
 
 /// A request to add a domain.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddDomain {
     /// The instance type that receives the requests. If omitted, the only one that can, or `web`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// The hostname to which routers redirect its requests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect_to: Option<HostPattern>,
 }
 
 /// A hostname of an application.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainView {
     /// The hostname or wildcard.
@@ -77,13 +77,10 @@ pub struct DomainView {
     /// Where the domain comes from.
     pub source: DomainSource,
     /// The hostname to which routers redirect its requests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect_to: Option<HostPattern>,
     /// When its certificate expires; omitted if it has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certified_until: Option<Timestamp>,
     /// Why it has no certificate, or why the certificate could not be renewed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// True if the current version lacks the instance type that should receive the requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -39,13 +39,12 @@ pub const ROUTER_PROBES: Endpoint<(), NoQuery, Json<BTreeSet<InstanceId>>, ()> =
 .answers(204);
 
 /// The part of an instance's log to read.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceLogQuery {
     /// The byte offset to start at.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
     /// Start this many lines before the end.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tail: Option<u32>,
     /// `true`: wait if there is nothing new.
     #[serde(default)]

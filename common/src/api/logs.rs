@@ -51,31 +51,26 @@ pub const TAIL_MAX: u32 = 10_000;
 pub const GREP_MAX_BYTES: usize = 1024;
 
 /// The lines to search for.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogSearch {
     /// The earliest time.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
     /// The first time that is too late.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
     /// Text that lines must contain, in any letter case.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub grep: Option<String>,
     /// Only this instance type.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// Only this instance.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<InstanceId>,
     /// Only this many lines, the newest ones; at most 10,000.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tail: Option<u32>,
     /// `true`: search the routers' logs of requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requests: bool,
     /// The ID of a request: returns the request, and what its instance logged at that time.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
 }
 
@@ -120,26 +115,23 @@ pub enum LogEntry {
 }
 
 /// A line that an instance wrote, or a request.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLine {
     /// When the line was written or the request ended, by the clock of its node.
     pub time: Timestamp,
     /// The instance; none for a request that reached no instance.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<InstanceId>,
     /// The instance's type, if known.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// The instance's version, if known.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<VersionNumber>,
     /// The position of the line in the instance's log.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The text, without its line ending.
     pub line: String,
     /// The details of a request.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<LoggedRequest>,
 }
 

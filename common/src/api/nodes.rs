@@ -224,6 +224,7 @@ pub struct NodeRemoval {
 }
 
 /// The data of a service, and its last backup.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredData {
     /// The application's workspace.
@@ -233,10 +234,8 @@ pub struct StoredData {
     /// The service that the data belongs to.
     pub service: ServiceName,
     /// The last backup; omitted if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupView>,
     /// The best copy that survives the loss of the node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<DataCopy>,
 }
 

@@ -164,6 +164,7 @@ pub struct ChannelView {
 }
 
 /// The request to set the mail server.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MailServerRequest {
@@ -172,10 +173,8 @@ pub struct MailServerRequest {
     /// The sender's address.
     pub from: String,
     /// The name to log in with.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// Its password.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
 }
 

@@ -45,6 +45,7 @@ pub const CHECK: Endpoint<PluginName, NoQuery, (), Json<OfferChecked>> = Endpoin
 .role(UserRole::Admin);
 
 /// A server, and the account that creates the applications' accounts on it.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Offer {
@@ -54,7 +55,6 @@ pub struct Offer {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
     /// The server's port; the default port if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
     /// The account that creates other accounts.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -63,10 +63,8 @@ pub struct Offer {
     #[serde(default)]
     pub password: Secret,
     /// For `paasmaker.service.filesystem`: the absolute path at which all nodes mount the shared storage.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// How many connections each application may have at the same time; limited only by the server if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u32>,
     /// The workspaces whose applications may use the offer; all if empty.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -36,29 +36,24 @@ pub struct RecoverRequest {
 }
 
 /// The archive of a service's write-ahead log.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ArchiveView {
     /// The times that can be recovered, oldest first.
     pub windows: Vec<RecoveryWindow>,
     /// Why there is no window; omitted if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unavailable: Option<String>,
     /// The compressed size in bytes.
     pub bytes: u64,
     /// Why archiving fails; omitted if it works.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// The last recovery.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryView>,
     /// The latest time that can be recovered: the cluster's time, if the server can archive its log first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<Timestamp>,
     /// The job of the recovery that is in progress.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
     /// The last test, which recovered the end of the archive into an empty database.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<TestRestore>,
 }
 
@@ -95,17 +90,15 @@ impl RecoveryWindow {
 }
 
 /// A recovery. It is in progress while it has neither `backup` nor `failure`.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryView {
     /// The time that is recovered.
     pub to: Timestamp,
     /// The user or token that requested it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// The number of the backup that it made.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<u64>,
     /// Why it failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }

@@ -65,6 +65,7 @@ pub const MAIN_BRANCH: &str = "(main branch)";
 pub const HOOK_SECRET_MIN_CHARACTERS: usize = 16;
 
 /// A request to deploy from a repository.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConnectRepository {
@@ -75,7 +76,6 @@ pub struct ConnectRepository {
     /// The URL of the repository, without a password.
     pub url: String,
     /// The branch to deploy; the repository's main branch if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub branch: Option<String>,
     /// The place of the application in the repository.
     #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
@@ -84,20 +84,15 @@ pub struct ConnectRepository {
     #[serde(default)]
     pub has_previews: bool,
     /// True if visitors of new previews need not sign in. If omitted, it stays as it is, or is false at first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_public_previews: Option<bool>,
     /// The credential for reading the repository. If omitted, the one stored for the same URL is kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,
     /// The secret that signs the webhooks, generated at random by the client. It may be omitted if the URL is already
     /// connected; then the stored secret is kept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hook_secret: Option<Secret>,
     /// True if the cluster also looks for new commits itself. If omitted, it stays as it is, or is true at first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub polls: Option<bool>,
     /// True if a commit is deployed only after its checks have passed. If omitted, it stays as it is.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for_checks: Option<bool>,
 }
 
@@ -139,6 +134,7 @@ pub struct RepositoryView {
 }
 
 /// The result of a commit.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FetchView {
     /// The branch, or the pull request as `#12`.
@@ -149,10 +145,8 @@ pub struct FetchView {
     #[serde(flatten)]
     pub fetched: Fetched,
     /// Why it was not deployed; omitted if it was.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// The same with its code and fields.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<FetchError>,
 }
 

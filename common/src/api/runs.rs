@@ -50,19 +50,17 @@ pub const HEART_RUN: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
 .waits();
 
 /// A request to run a one-off command.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RunRequest {
     /// The program and its arguments; they are not passed through a shell.
     pub command: Vec<String>,
     /// The instance type to run as; the first one if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// A release that has never been current. If omitted, the current one, or else the newest one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<VersionNumber>,
     /// The running instance in which to run it, instead of a new one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<InstanceId>,
     /// True if standard output goes to a file or another program. Then secrets in it are not masked, because that
     /// would damage a database dump.
@@ -72,21 +70,19 @@ pub struct RunRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_startup: bool,
     /// The user's terminal; omitted if input or output is a file or a pipe.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminal: Option<Terminal>,
 }
 
 /// A request to run a one-off command in the background.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartRun {
     /// The program and its arguments; they are not passed through a shell.
     pub command: Vec<String>,
     /// The instance type to run as; the first one if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// A release that has never been current. If omitted, the current one, or else the newest one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<VersionNumber>,
 }
 

@@ -184,15 +184,14 @@ pub struct ServiceSize {
 }
 
 /// The response to an accepted operation on a service's data.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OrderAccepted {
     /// The operation's number within the service. [`EndedOrder`] repeats it.
     pub order: u64,
     /// The service that shows the result, if it is another one: that of the managed server.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Origin>,
     /// The job that carries it out; omitted while the cluster is being upgraded, or if it has ended already.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
 }
 
@@ -209,6 +208,7 @@ pub enum OrderView {
 }
 
 /// The result of an operation on a service's data.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EndedOrder {
     /// The operation's number within the service.
@@ -216,13 +216,10 @@ pub struct EndedOrder {
     /// When it ended.
     pub at: Timestamp,
     /// Why it failed; omitted if it succeeded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// The kind of operation; omitted by older releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<OrderView>,
     /// The data that a restore has loaded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredData>,
 }
 
@@ -273,6 +270,7 @@ impl FailingBackup {
 }
 
 /// A backup of a service.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupView {
     /// The backup's number within the service.
@@ -282,28 +280,20 @@ pub struct BackupView {
     /// The compressed size in bytes. Replaced data is not compressed.
     pub size: u64,
     /// The user or token that requested it; omitted for scheduled backups.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// When it will be deleted. Only set for replaced data, copies, and backups with an `occasion`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// Why it was made, if it is only kept for a week.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub occasion: Option<BackupReason>,
     /// Its name, if it is a restored copy next to the live data. Restoring it makes it live.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyView>,
     /// The consistency of its files, for a directory.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<FileConsistency>,
     /// The set that it belongs to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<BackupSet>,
     /// The time of its data, if that differs from `at`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_at: Option<Timestamp>,
     /// Its location, such as `on node 2` or `in the bucket`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
 }
 
@@ -439,14 +429,13 @@ pub struct ServiceAdded {
 }
 
 /// A request to add a service to an application.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AttachRequest {
     /// The plugin, as in a manifest; omitted for a service of another application.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugin: Option<PluginName>,
     /// The service of another application to share.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Origin>,
 }
 
@@ -461,20 +450,17 @@ pub struct Origin {
 }
 
 /// A request to restore a backup, or to start without data.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreRequest {
     /// The number of the backup. If omitted, the last one; or for data that is `missing`, the best of its `copies`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<u64>,
     /// The service that the backup belongs to; omitted if it is the one to restore.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Origin>,
     /// Restore it as a copy with this name next to the live data, which stays as it is.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,
     /// Instead of a backup, restore the data of this time from the archive. The response then has only `job`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<Timestamp>,
     /// `true`: instead of a backup, restore the present data of `of`. The response then has only `job`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -75,6 +75,7 @@ pub struct LogInRequest {
 }
 
 /// The credentials for a login.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum LogInProof {
@@ -86,10 +87,8 @@ pub enum LogInProof {
         password: Secret,
         /// The code from the authenticator app. If the user has a second factor and this is missing, the problem has
         /// the code `code_required`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         code: Option<Secret>,
         /// The new password, if it is to be changed. This ends all other sessions.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         new_password: Option<Secret>,
     },
     /// An invitation, which works once. It removes the second factor.
@@ -104,7 +103,6 @@ pub enum LogInProof {
         /// The ID token. Its `nonce`, if it has one, must be `hash`.
         id_token: Secret,
         /// The access token, for claims that the ID token lacks.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         access_token: Option<Secret>,
     },
 }

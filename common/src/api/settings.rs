@@ -98,16 +98,15 @@ pub struct ChangeSettings {
 }
 
 /// A change of one setting.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SettingChange {
     /// The name of the variable.
     pub name: VariableName,
     /// The instance type to limit it to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// The new value; omit it to unset the variable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<Secret>,
     /// True if the value must never be shown again.
     #[serde(default)]

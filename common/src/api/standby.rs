@@ -46,17 +46,16 @@ pub struct StandbyRequest {
 }
 
 /// The standby of a service.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StandbyView {
     /// The node of the primary.
     pub primary: NodeId,
     /// The node of the standby; omitted until one is chosen.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// True if it has every acknowledged write, and can take over.
     pub is_in_sync: bool,
     /// The time of an asynchronous standby's copy, which has all earlier writes; omitted until the first is complete.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Timestamp>,
     /// True if the machine with the live data is down, and a user can let the copy take over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -64,7 +63,6 @@ pub struct StandbyView {
     /// Its state in words.
     pub summary: String,
     /// Why the primary or the standby does not work as it should.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
 }
 

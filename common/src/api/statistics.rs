@@ -38,21 +38,18 @@ pub const STATISTICS_MAX_SECONDS: u64 = 31 * 24 * 3600;
 pub const POINTS_MAX: u64 = 1500;
 
 /// The metrics to read.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StatisticsQuery {
     /// The ID of the only application to include.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationId>,
     /// The length of the period until now, in seconds; one minute if omitted, 31 days at most. The response states the
     /// actual period.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<u64>,
     /// The length of each step, in seconds. If omitted, it is chosen so that there are about 60 points. It is
     /// increased if there would be too many points, and to whole minutes for periods over an hour.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<u64>,
     /// What each series stands for; an application if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<SeriesGrouping>,
 }
 
@@ -89,6 +86,7 @@ pub struct Statistics {
 }
 
 /// The metrics of one application, instance type, version or instance.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Series {
     /// The application.
@@ -98,22 +96,19 @@ pub struct Series {
     /// The application's workspace.
     pub workspace: WorkspaceStub,
     /// The instance type, if there is a series for each.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// The version, if there is a series for each.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<VersionNumber>,
     /// The instance, if there is a series for each; omitted for requests that reached no instance.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<InstanceId>,
     /// The instance's node, if the cluster still remembers it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// The points, oldest first.
     pub points: Vec<Point>,
 }
 
 /// The metrics of one step.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Point {
     /// The number of completed requests.
@@ -123,13 +118,10 @@ pub struct Point {
     #[serde(default)]
     pub errors: u64,
     /// The median latency in microseconds, approximated by a histogram; none without requests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub median_us: Option<u64>,
     /// The 95th percentile of the latency in microseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p95_us: Option<u64>,
     /// The 99th percentile of the latency in microseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_us: Option<u64>,
     /// The size of all request bodies in bytes.
     #[serde(default)]
@@ -191,6 +183,7 @@ pub struct NodePoint {
 }
 
 /// A pacemaker's query to a node.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Question {
     /// The start of the first step, in seconds since 1970, by the pacemaker's clock.
@@ -200,10 +193,8 @@ pub struct Question {
     /// The number of steps.
     pub count: u64,
     /// The level of detail; without it, applications are left out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<SeriesGrouping>,
     /// Only this application.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationId>,
     /// The current time by the pacemaker's clock.
     pub now: Timestamp,

@@ -14,6 +14,7 @@ pub const STORY_MAX_BYTES: usize = 16 << 10;
 const ITEM_BYTES: usize = 32;
 
 /// The facts that a job began with. They never contain the value of a secret.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct JobStory {
@@ -24,13 +25,11 @@ pub struct JobStory {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub comparison: Vec<Difference>,
     /// The first steps of a recipe that is being installed. Only developers get them.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub first_steps: Option<String>,
     /// The warnings and the advice that `pm` added when the job had ended. Only developers get them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<PlanItem>,
     /// The backup that a clone or a restore to a time has made first.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<u64>,
     /// The moves that a rebalancing has completed.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -41,6 +41,7 @@ pub const RESTORE_PREFIX: &str = "pm-restore-";
 ///
 /// The client generates and keeps the secret, so the cluster never sees it. Requests send it as `Authorization: Bearer
 /// SECRET`.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
@@ -51,13 +52,10 @@ pub struct CreateToken {
     /// The role.
     pub role: UserRole,
     /// The workspace that it is limited to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationId>,
     /// How long it is valid, in milliseconds; until it is revoked if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Span>,
 }
 

@@ -88,6 +88,7 @@ pub struct InviteUser {
 pub const INVITATION_TTL_MAX: Span = Span::seconds(30 * 24 * 3600);
 
 /// A role, and what it applies to.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "RoleGiven")]
@@ -95,31 +96,25 @@ pub struct GrantedRole {
     /// The role.
     pub role: UserRole,
     /// The workspace that it is limited to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationId>,
 }
 
 /// A request to assign or remove a role.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetRole {
     /// The user; give either this or `group`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<UserName>,
     /// The provider's group whose members get the role.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
     /// The role; omit it to remove the present one in this scope.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<UserRole>,
     /// The workspace that it is limited to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workspace: Option<WorkspaceStub>,
     /// The application that it is limited to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationId>,
 }
 

@@ -432,6 +432,7 @@ fn service(name: &'static str) -> ServiceSpec {
 }
 
 /// The kept paths of a process, in its node's assignment.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AssignedKeep {
     /// The name of the directory that stores them, as in [`directory_name`](crate::assignment::directory_name).
@@ -448,10 +449,8 @@ pub struct AssignedKeep {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub writers: Vec<InstanceId>,
     /// The instance whose version of a file is used if several have written it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred: Option<InstanceId>,
     /// The kept directories of the previous release that become volumes, until the update has ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inheritance: Option<Inheritance>,
 }
 

@@ -21,6 +21,7 @@ pub struct NewCronError {
 }
 
 /// A request to add a cron. The fields have the same meanings and defaults as in a manifest.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewCron {
@@ -29,19 +30,14 @@ pub struct NewCron {
     /// The schedule, such as `30 3 * * *`.
     pub runspec: String,
     /// The path to request with GET; give either this or `command`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uri: Option<String>,
     /// The command to run in a new instance.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
     /// The instance type. If omitted, `web`, or else the first one that can run the cron.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<InstanceTypeName>,
     /// The IANA name of the schedule's time zone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
     /// The time limit of a run, such as `30m`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<String>,
 }
 

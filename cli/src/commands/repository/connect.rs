@@ -61,15 +61,14 @@ pub(crate) struct ConnectArguments {
 }
 
 /// The result of `pm repository connect`.
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 struct ConnectOutput {
     #[serde(flatten)]
     view: RepositoryView,
     /// The secret that signs its webhooks. It is shown only once.
-    #[serde(skip_serializing_if = "Option::is_none")]
     hook_secret: Option<String>,
     /// The public part of the key with which the cluster reads the repository.
-    #[serde(skip_serializing_if = "Option::is_none")]
     public_key: Option<String>,
 }
 

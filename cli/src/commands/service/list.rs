@@ -109,15 +109,13 @@ fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> V
 }
 
 /// A service, as JSON for programs.
+#[serde_with::skip_serializing_none]
 #[derive(Serialize)]
 struct ServiceOutput {
     #[serde(flatten)]
     service: ServiceView,
-    #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     archive: Option<ArchiveView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     activity: Option<DatabaseActivity>,
 }
 

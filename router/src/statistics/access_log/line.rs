@@ -39,38 +39,29 @@ pub(crate) struct Line<'request> {
 }
 
 /// The serialized form of a line, without absent fields.
+#[serde_with::skip_serializing_none]
 #[derive(Serialize)]
 struct SerializedLine<'line> {
     time: &'line str,
-    #[serde(skip_serializing_if = "Option::is_none")]
     request_id: Option<&'line str>,
     remote: SocketAddr,
     scheme: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
     host: Option<Cow<'line, str>>,
     method: &'line str,
     path: &'line str,
     status: u16,
-    #[serde(skip_serializing_if = "Option::is_none")]
     workspace: Option<&'line str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     application: Option<&'line str>,
     /// Searches use this, because a deleted application's name can be taken again.
-    #[serde(skip_serializing_if = "Option::is_none")]
     application_id: Option<ApplicationId>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     instance_type: Option<&'line str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<VersionNumber>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     instance: Option<InstanceId>,
     bytes_in: u64,
     bytes_out: u64,
     duration_us: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     upstream_us: Option<u64>,
     retries: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'static str>,
     #[serde(skip_serializing_if = "is_true")]
     whole: bool,
