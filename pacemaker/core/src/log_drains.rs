@@ -103,11 +103,7 @@ impl LogCommand for RemoveLogDrain {
 impl Transition<'_> {
     pub(crate) fn insert_log_drain(&mut self, id: ApplicationId, receiver: &str, url: &Sealed) {
         let state = &*self.state;
-        let versions = state
-            .applications
-            .get(&id)
-            .into_iter()
-            .flat_map(|one| one.versions.values());
+        let versions = state.versions_of(id);
         let instances = versions.flat_map(|version| state.instances_of(version));
         let drain = LogDrain {
             id: LogDrainId(state.log_drains.last.saturating_add(1)),

@@ -83,11 +83,7 @@ impl State {
         let mut peers: Vec<Peer> = services
             .filter_map(|service| self.service_peer(node, application, service, credentials))
             .collect();
-        let others = version
-            .spec
-            .instance_types
-            .iter()
-            .filter(|other| other.name != spec.name);
+        let others = version.types().filter(|other| other.name != spec.name);
         peers.extend(others.filter_map(|other| self.type_peer(application, version, other)));
         peers.extend(self.allowing_peers(application));
         let mut after = spec.sandbox.after.clone();
@@ -163,9 +159,7 @@ impl State {
         let current = application.current_version().into_iter();
         let running = current.flat_map(|version| {
             version
-                .spec
-                .instance_types
-                .iter()
+                .types()
                 .filter_map(|spec| self.type_peer(application, version, spec))
         });
         for peer in running.filter(|peer| !peer.instances.is_empty()) {
@@ -235,7 +229,7 @@ impl State {
             .filter(|other| other.workspace == caller.workspace && other.id != caller.id);
         let mut peers = Vec::new();
         for (other, version) in others.filter_map(|other| Some((other, other.current_version()?))) {
-            let types = version.spec.instance_types.iter();
+            let types = version.types();
             for spec in types.filter(|spec| spec.sandbox.allow_from.contains(&caller.name)) {
                 let names = vec![full_name(other, spec.name.as_str())];
                 peers.extend(
@@ -364,11 +358,7 @@ impl Transition<'_> {
                     || state
                         .instances_of(version)
                         .any(|instance| instance.confinement.network)
-                    || version
-                        .spec
-                        .instance_types
-                        .iter()
-                        .any(InstanceTypeSpec::wants_network))
+                    || version.types().any(InstanceTypeSpec::wants_network))
         });
         // The heart of a server must learn that a deployment is about to add a standby.
         let servers = changed

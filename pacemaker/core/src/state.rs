@@ -22,7 +22,7 @@ use common::workspace::Workspace;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::records::applications::{Application, PackageRecord};
+use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::backups::{Buckets, FinalBackup};
 use crate::records::certificates::Certificates;
 use crate::records::cluster::{Cluster, ClusterBackups, ClusterSettings, Counters, TokenRole};
@@ -435,13 +435,40 @@ impl State {
     }
 
     pub(crate) fn count_starting_on(&self, node: &NodeRecord) -> u64 {
-        let count = node
-            .instances
-            .iter()
-            .filter_map(|instance| self.instances.get(instance))
+        let count = self
+            .instances_of_node(node)
             .filter(|instance| instance.is_starting())
             .count();
         u64::try_from(count).unwrap_or(u64::MAX)
+    }
+
+    /// The current version of an application.
+    #[must_use]
+    pub fn current_version_of(&self, id: ApplicationId) -> Option<&Version> {
+        self.applications.get(&id)?.current_version()
+    }
+
+    /// The versions of an application; none if it does not exist.
+    pub fn versions_of(&self, id: ApplicationId) -> impl DoubleEndedIterator<Item = &Version> {
+        let found = self.applications.get(&id).into_iter();
+        found.flat_map(|application| application.versions.values())
+    }
+
+    /// The versions of all applications.
+    pub(crate) fn all_versions(&self) -> impl Iterator<Item = &Version> {
+        let applications = self.applications.values();
+        applications.flat_map(|application| application.versions.values())
+    }
+
+    /// The nodes that have a role, including the silent ones.
+    pub(crate) fn nodes_with_role(&self, role: Role) -> impl Iterator<Item = &NodeRecord> {
+        self.nodes.values().filter(move |node| node.has_role(role))
+    }
+
+    /// The instances that are placed on a node.
+    pub(crate) fn instances_of_node(&self, node: &NodeRecord) -> impl Iterator<Item = &Instance> {
+        let ids = node.instances.iter();
+        ids.filter_map(|id| self.instances.get(id))
     }
 }
 

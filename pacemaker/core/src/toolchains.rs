@@ -151,10 +151,7 @@ impl State {
 
     /// The toolchains of all releases, each once.
     fn stored_toolchains(&self) -> Vec<&Toolchain> {
-        let versions = self
-            .applications
-            .values()
-            .flat_map(|application| application.versions.values());
+        let versions = self.all_versions();
         let mut all: Vec<&Toolchain> = versions
             .flat_map(|version| version.spec.toolchains())
             .collect();

@@ -162,10 +162,9 @@ async fn logs(api: &Api, id: ApplicationId) -> String {
                 .iter()
                 .filter_map(|id| state.instances().get(id))
         };
-        let first =
-            version.spec.instance_types.iter().filter_map(|spec| {
-                instances().find(|instance| instance.instance_type == spec.name)
-            });
+        let first = version
+            .types()
+            .filter_map(|spec| instances().find(|instance| instance.instance_type == spec.name));
         Some(Vec::from_iter(first.filter_map(|instance| {
             Some((instance.id, state.node(instance.node)?.clone()))
         })))

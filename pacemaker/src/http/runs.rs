@@ -227,10 +227,7 @@ fn shell_instance(
 
 fn has_images(api: &Api, application: ApplicationId) -> bool {
     api.read(|state| {
-        let version = state
-            .applications()
-            .get(&application)
-            .and_then(|one| one.current_version());
+        let version = state.current_version_of(application);
         version.is_some_and(|version| version.spec.images().next().is_some())
     })
 }

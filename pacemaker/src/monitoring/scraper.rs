@@ -223,9 +223,7 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
     }
     let workspaces = state.workspaces();
     for application in state.applications().values() {
-        let current = application
-            .current
-            .and_then(|number| application.versions.get(&number));
+        let current = application.current_version();
         let Some(version) = current.filter(|version| version.goal == VersionGoal::Running) else {
             continue;
         };

@@ -72,13 +72,10 @@ impl State {
 
     /// The failure of a type whose instances all keep crashing. None if each type has a stable one.
     pub(super) fn crash_reason(&self, version: &Version) -> Option<String> {
-        let routed = version.spec.instance_types.iter();
+        let routed = version.types();
         let routed = routed.filter(|spec| !spec.standalone && version.quantity(&spec.name) > 0);
         routed.into_iter().find_map(|spec| {
-            let mut instances = self
-                .instances_of(version)
-                .filter(|instance| instance.assigned && instance.instance_type == spec.name)
-                .peekable();
+            let mut instances = self.assigned_of_type(version, spec).peekable();
             let first: &Instance = instances.peek()?;
             let failure = first.seen.failure.as_ref()?;
             let message = format!("instance {}: {}", first.id, failure.message);

@@ -117,9 +117,7 @@ impl State {
         let current = idle.filter_map(|one| Some((one, one.current_version()?)));
         let types = current.flat_map(|(one, version)| {
             version
-                .spec
-                .instance_types
-                .iter()
+                .types()
                 .filter_map(move |spec| self.scaled_type(one, version, spec))
         });
         types.collect()
@@ -138,11 +136,7 @@ impl State {
                 && one.seen.state == InstanceState::Running
         });
         let running: Vec<_> = running.collect();
-        let site = version
-            .spec
-            .instance_types
-            .iter()
-            .find(|one| one.is_public());
+        let site = version.types().find(|one| one.is_public());
         let site = site.and_then(|site| {
             Some((
                 self.backends(version, site).into_iter().next()?,

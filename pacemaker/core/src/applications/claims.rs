@@ -44,9 +44,7 @@ pub(crate) fn check_claims(
         }
     }
     for pattern in version
-        .spec
-        .instance_types
-        .iter()
+        .types()
         .flat_map(|instance_type| &instance_type.hostnames)
     {
         check_wildcard(state, application, pattern)?;

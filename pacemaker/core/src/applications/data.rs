@@ -92,7 +92,7 @@ impl State {
                 version.pin_to_data_node(key);
             }
         }
-        let types = version.spec.instance_types.iter();
+        let types = version.types();
         let mut stranded = types.filter(|spec| !self.has_feasible_node(spec, &[]));
         stranded.next().map_or(Ok(()), |spec| {
             Err(RejectionCode::NotOffered.with(self.describe_stranded(record, spec.name.as_str())))
@@ -104,10 +104,7 @@ impl State {
         if !self.supports(Feature::KeptPathNode) {
             return None;
         }
-        let placed = application
-            .versions
-            .values()
-            .flat_map(|one| self.instances_of(one));
+        let placed = self.instances_of_application(application);
         let removed = application.gone.iter().map(|one| (one.id, one.node));
         let all = placed.map(|one| (one.id, one.node)).chain(removed);
         let suitable =

@@ -115,9 +115,7 @@ impl State {
             has_fetched_languages: version.spec.fetched_languages().next().is_some(),
             tools: version.spec.tools().into_iter().cloned().collect(),
             pinned: version
-                .spec
-                .instance_types
-                .iter()
+                .types()
                 .filter(|spec| spec.runtime.image().is_some())
                 .cloned()
                 .collect(),

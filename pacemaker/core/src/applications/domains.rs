@@ -174,7 +174,7 @@ fn check_chosen(
 ) -> Result<(), Rejection> {
     let mut versions = application.versions.values();
     let is_generated = versions.any(|version| {
-        let mut types = version.spec.instance_types.iter();
+        let mut types = version.types();
         types.any(|one| {
             let version_names = state.version_hostname(application, version, one);
             let mut generated = state
@@ -204,7 +204,7 @@ pub(super) fn answers<'version>(
 }
 
 fn routed(version: &Version) -> Vec<&InstanceTypeName> {
-    let types = version.spec.instance_types.iter();
+    let types = version.types();
     types
         .filter(|instance_type| instance_type.is_public())
         .map(|instance_type| &instance_type.name)
@@ -223,7 +223,7 @@ fn default_type<'version>(
 
 /// True if the version's manifest names this hostname.
 pub(super) fn in_manifest(version: &Version, name: &HostPattern) -> bool {
-    let mut types = version.spec.instance_types.iter();
+    let mut types = version.types();
     types.any(|instance_type| instance_type.hostnames.contains(name))
 }
 

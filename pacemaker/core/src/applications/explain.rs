@@ -74,10 +74,7 @@ impl State {
     }
 
     fn application_summary(&self, application: &Application) -> String {
-        let Some(version) = application
-            .current
-            .and_then(|number| application.versions.get(&number))
-        else {
+        let Some(version) = application.current_version() else {
             return "no release is current, so its hostnames do not work".to_owned();
         };
         let wanted: u64 = version

@@ -315,10 +315,7 @@ impl State {
     /// True if every node of an application's current instances has reported to this leader, or is silent.
     #[must_use]
     pub fn has_reports_of(&self, id: ApplicationId, reports: &NodeReports) -> bool {
-        let version = self
-            .applications
-            .get(&id)
-            .and_then(Application::current_version);
+        let version = self.current_version_of(id);
         let mut instances = version
             .into_iter()
             .flat_map(|version| self.instances_of(version));

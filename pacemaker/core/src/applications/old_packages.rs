@@ -152,10 +152,7 @@ impl State {
         let old = old.into_iter().take_while(|(_, size, _)| is_needed(*size));
         let old = old.map(|(_, _, versions)| versions).collect();
 
-        let versions = self
-            .applications
-            .values()
-            .flat_map(|one| one.versions.values());
+        let versions = self.all_versions();
         let shared: BTreeSet<_> = versions
             .flat_map(Version::packages)
             .map(|one| &one.digest)

@@ -161,9 +161,7 @@ impl State {
     }
 
     fn references(&self) -> impl Iterator<Item = &PackageReference> {
-        self.applications
-            .values()
-            .flat_map(|application| application.versions.values())
+        self.all_versions()
             .flat_map(Version::packages)
             .chain(self.backup_contents())
             .chain(self.deleted_packages())

@@ -218,10 +218,8 @@ impl State {
         version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Vec<&Instance> {
-        let exposed: Vec<&Instance> = version
-            .instances
-            .iter()
-            .filter_map(|instance| self.instances.get(instance))
+        let exposed: Vec<&Instance> = self
+            .instances_of(version)
             .filter(|instance| {
                 instance.instance_type == instance_type.name
                     && instance.exposure == Exposure::In
@@ -396,9 +394,7 @@ pub(crate) fn generated_hostname(
 
 fn routed_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
     version
-        .spec
-        .instance_types
-        .iter()
+        .types()
         .filter(|instance_type| instance_type.is_public())
 }
 

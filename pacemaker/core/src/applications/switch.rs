@@ -108,9 +108,7 @@ impl Transition<'_> {
             .and_then(|number| application.versions.get(&number));
         let is_settled = owner.is_none_or(|version| {
             version
-                .spec
-                .instance_types
-                .iter()
+                .types()
                 .filter(|spec| spec.exclusive)
                 .all(|spec| is_type_settled(self.state, application, version, spec))
         });

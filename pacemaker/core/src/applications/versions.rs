@@ -104,7 +104,7 @@ impl LogCommand for StartVersion {
         let (application, version) = change.idle_target(self.0)?;
         check_prepared(application, version)?;
         if version.state == VersionState::Running {
-            let mut types = version.spec.instance_types.iter();
+            let mut types = version.types();
             let problem = if application.is_standing_by(version.number)
                 && types.any(|spec| change.state.is_idle_worker(application, version, spec))
             {

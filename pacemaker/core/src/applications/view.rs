@@ -63,9 +63,7 @@ impl State {
         application: &Application,
         addresses: &Addresses<'_>,
     ) -> Option<ApplicationView> {
-        let current = application
-            .current
-            .and_then(|number| application.versions.get(&number));
+        let current = application.current_version();
         Some(ApplicationView {
             id: application.id,
             name: application.name.to_string(),
@@ -121,9 +119,7 @@ impl State {
             is_untried: version.is_untried,
             tools: self.tool_views(application, version),
             instance_types: version
-                .spec
-                .instance_types
-                .iter()
+                .types()
                 .map(|spec| self.type_view(version, spec))
                 .collect(),
         }
@@ -149,10 +145,8 @@ impl State {
             port: spec.sandbox.port,
             quantity: version.quantity(&spec.name),
             hostnames: spec.hostnames.clone(),
-            instances: version
-                .instances
-                .iter()
-                .filter_map(|id| self.instances.get(id))
+            instances: self
+                .instances_of(version)
                 .filter(|instance| instance.instance_type == spec.name)
                 .map(|instance| instance_view(self, instance))
                 .collect(),

@@ -72,7 +72,7 @@ impl LogCommand for WeighVersion {
                 other.version
             ));
         }
-        let types = version.spec.instance_types.iter();
+        let types = version.types();
         if let Some(exclusive) = types
             .chain(application.current_types())
             .find(|one| one.exclusive && !one.standalone)

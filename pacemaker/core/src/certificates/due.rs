@@ -66,7 +66,7 @@ impl State {
     fn certified_hostnames_of(&self, application: &Application) -> impl Iterator<Item = String> {
         let current = application.current_version().into_iter();
         current.flat_map(|version| {
-            let routed = version.spec.instance_types.iter();
+            let routed = version.types();
             let routed = routed.filter(|instance_type| instance_type.is_public());
             routed.flat_map(|one| self.current_hostnames(application, version, one))
         })

@@ -105,7 +105,7 @@ impl State {
             return Some(Vec::new());
         };
         let known = self.certificates.by_name();
-        let types = version.spec.instance_types.iter();
+        let types = version.types();
         let routed = types.filter(|instance_type| instance_type.is_public());
         let views = routed.flat_map(|one| {
             let names = self.current_hostnames(application, version, one);

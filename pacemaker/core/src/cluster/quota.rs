@@ -67,12 +67,7 @@ impl Usage {
     /// The usage of a version at its current scale, without services, which versions share.
     fn of(version: &Version) -> Self {
         let mut usage = Self::default();
-        for spec in version
-            .spec
-            .instance_types
-            .iter()
-            .filter(|spec| spec.static_files.is_none())
-        {
+        for spec in version.types().filter(|spec| spec.static_files.is_none()) {
             let count = u64::from(version.quantity(&spec.name));
             let memory = spec.limits.memory.unwrap_or_default();
             usage.instances = usage.instances.saturating_add(count);
@@ -189,7 +184,7 @@ impl State {
             requested = requested.plus(main);
         }
         requested.services = services_of(application, Some((version, true)));
-        let mut types = version.spec.instance_types.iter();
+        let mut types = version.types();
         if limits.memory.is_some()
             && requested.instances > before.instances
             && let Some(spec) = types.find(|spec| spec.limits.memory.is_none())

@@ -157,10 +157,7 @@ impl State {
         if let Some(reason) = &tunnel.failure {
             return Some(format!("Not all traffic of {name} is encrypted: {reason}."));
         }
-        let instances = record
-            .instances
-            .iter()
-            .filter_map(|id| self.instances.get(id));
+        let instances = self.instances_of_node(record);
         let connected = instances.filter(|one| {
             one.seen
                 .port

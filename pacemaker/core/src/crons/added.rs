@@ -72,7 +72,7 @@ impl LogCommand for AddCron {
 impl AddCron {
     fn choose_type(&self, version: &Version) -> Result<InstanceTypeName, Rejection> {
         let can_run = |spec: &&InstanceTypeSpec| self.spec.command.is_some() || !spec.standalone;
-        let types = version.spec.instance_types.iter().filter(can_run);
+        let types = version.types().filter(can_run);
         let names: Vec<&InstanceTypeName> = types.map(|spec| &spec.name).collect();
         let by_name = |wanted: &str| names.iter().find(|name| name.as_str() == wanted);
         let chosen = match &self.instance_type {

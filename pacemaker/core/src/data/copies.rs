@@ -187,10 +187,7 @@ impl State {
     }
 
     fn on_pacemakers(&self, kind: CopyKind) -> DataCopy {
-        let pacemakers = self
-            .nodes
-            .values()
-            .filter(|node| node.has_role(Role::Pacemaker));
+        let pacemakers = self.nodes_with_role(Role::Pacemaker);
         let nodes: Vec<NodeId> = pacemakers.map(|node| node.node.id).collect();
         let location = match nodes[..] {
             [node] => format!("on node {node}"),

@@ -304,10 +304,8 @@ Err(RejectionCode::Busy.with(reason))
     /// True if nothing of an application is running.
     #[must_use]
     pub fn is_stopped(&self, application: ApplicationId) -> bool {
+        let versions = self.versions_of(application);
         let application = self.applications.get(&application);
-        let versions = application
-            .into_iter()
-            .flat_map(|one| one.versions.values());
         let mut instances = versions.flat_map(|version| self.instances_of(version));
         // An instance on a dead machine must not keep a restore on shared storage waiting. A standby has its own files.
         let has_standby = application.is_some_and(|server| server.replication.is_some());
@@ -320,10 +318,7 @@ Err(RejectionCode::Busy.with(reason))
 
     /// True if a part of an application runs, and may have changed its files.
     pub(super) fn has_running_instance(&self, application: ApplicationId) -> bool {
-        let current = self
-            .applications
-            .get(&application)
-            .and_then(Application::current_version);
+        let current = self.current_version_of(application);
         current.is_some_and(|version| {
             self.instances_of(version)
                 .any(|one| one.assigned && one.seen.state == InstanceState::Running)
@@ -469,10 +464,7 @@ impl Transition<'_> {
 
     /// Removes the instances of an application from all nodes but one.
     pub(super) fn unassign_except(&mut self, id: ApplicationId, to: NodeId) {
-        let application = self.state.applications.get(&id);
-        let versions = application
-            .into_iter()
-            .flat_map(|one| one.versions.values());
+        let versions = self.state.versions_of(id);
         let all: Vec<_> = versions
             .flat_map(|version| version.instances.iter().copied())
             .collect();

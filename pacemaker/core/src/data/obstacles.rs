@@ -70,10 +70,7 @@ impl State {
         &'a self,
         application: &'a Application,
     ) -> impl Iterator<Item = (&'a ServiceName, &'a Application)> {
-        let services = application
-            .current_version()
-            .into_iter()
-            .flat_map(|version| &version.spec.services);
+        let services = application.current_services();
         services.filter_map(|service| {
             let server = match application.borrowed.get(&service.name) {
                 Some(origin) => self.server_of(origin.application, &origin.service),

@@ -120,11 +120,7 @@ impl State {
 
     /// True with three pacemakers. While a single one is moved or restored, there are two.
     pub(crate) fn has_redundant_pacemakers(&self) -> bool {
-        self.nodes
-            .values()
-            .filter(|node| node.has_role(Role::Pacemaker))
-            .count()
-            >= 3
+        self.nodes_with_role(Role::Pacemaker).count() >= 3
     }
 
     /// True if a single voter is worth a warning, because the cluster once had more and the risk is not accepted.

@@ -119,7 +119,7 @@ impl State {
         application: &Application,
         version: &Version,
     ) -> bool {
-        version.spec.instance_types.iter().any(|spec| {
+        version.types().any(|spec| {
             self.serves_scrub(application, version, spec)
                 && !is_type_settled(self, application, version, spec)
         })

@@ -75,10 +75,7 @@ impl State {
 
     /// The services whose data can be copied. Databases come last, so that they are copied first.
     pub(super) fn copied_services(&self, application: &Application) -> Vec<ServiceName> {
-        let used = application
-            .current_version()
-            .into_iter()
-            .flat_map(|version| &version.spec.services);
+        let used = application.current_services();
         let mut names: Vec<_> = used
             .map(|one| one.name.clone())
             .filter(|name| self.can_back_up(application.id, name))

@@ -92,7 +92,7 @@ impl Application {
 
 /// True for a worker that the release does not need in order to start. It could do what no backup undoes.
 pub(super) fn is_background(version: &Version, spec: &InstanceTypeSpec) -> bool {
-    let mut types = version.spec.instance_types.iter();
+    let mut types = version.types();
     let image = spec.runtime.image();
     spec.standalone
         && image.is_none_or(|image| image.container.ready == Readiness::Started)

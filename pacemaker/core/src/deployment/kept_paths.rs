@@ -216,11 +216,7 @@ impl State {
         reports: &NodeReports,
         id: ApplicationId,
     ) -> Result<(), Rejection> {
-        let Some(current) = self
-            .applications
-            .get(&id)
-            .and_then(|application| application.current_version())
-        else {
+        let Some(current) = self.current_version_of(id) else {
             return Ok(());
         };
         for (node, heart) in &reports.hearts {

@@ -53,7 +53,7 @@ impl State {
         let Some(version) = application.current_version() else {
             return self.condition_without_release(application);
         };
-        let types = version.spec.instance_types.iter();
+        let types = version.types();
         let mut wanted =
             types.filter(|one| version.quantity(&one.name) > 0 && !application.has_stopped(one));
         let running = || {

@@ -10,7 +10,7 @@ use super::{PageSource, troubles};
 use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
-use crate::records::applications::{Application, VersionTarget};
+use crate::records::applications::VersionTarget;
 use crate::records::health::ReleaseWatch;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -98,11 +98,7 @@ impl State {
         id: ApplicationId,
         reports: &NodeReports,
     ) -> Vec<(PageSource, String)> {
-        let Some(current) = self
-            .applications
-            .get(&id)
-            .and_then(Application::current_version)
-        else {
+        let Some(current) = self.current_version_of(id) else {
             return Vec::new();
         };
         let failing = troubles(reports).filter(|one| current.instances.contains(&one.instance));

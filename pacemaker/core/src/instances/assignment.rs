@@ -38,10 +38,8 @@ impl State {
             node,
             term,
             generation: record.assignment_generation,
-            instances: record
-                .instances
-                .iter()
-                .filter_map(|instance| self.instances.get(instance))
+            instances: self
+                .instances_of_node(record)
                 .filter(|instance| instance.assigned)
                 .filter_map(|instance| self.assigned_instance(instance))
                 .collect(),
@@ -328,7 +326,7 @@ impl State {
         application: &Application,
         version: &Version,
     ) -> BTreeMap<InstanceTypeName, String> {
-        let types = version.spec.instance_types.iter();
+        let types = version.types();
         types
             .filter(|spec| spec.is_public())
             .filter_map(|spec| {
@@ -385,7 +383,7 @@ impl Version {
 
 /// Every instance of a version with crons can check their signatures, whichever type they call.
 fn has_crons(application: &Application, version: &Version) -> bool {
-    let mut types = version.spec.instance_types.iter();
+    let mut types = version.types();
     !application.added_crons.is_empty()
         || types.any(|instance_type| !instance_type.crons.is_empty())
 }

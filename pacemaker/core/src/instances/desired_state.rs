@@ -60,12 +60,7 @@ impl State {
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> DesiredType<'a> {
-        let assigned: Vec<&'a Instance> = version
-            .instances
-            .iter()
-            .filter_map(|instance| self.instances.get(instance))
-            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
-            .collect();
+        let assigned: Vec<&'a Instance> = self.assigned_of_type(version, spec).collect();
         let goal = self.goal_of_type(application, version, spec);
         let Some(goal) = goal else {
             let gone = assigned.into_iter().map(|one| (one, DesiredInstance::Gone));
@@ -167,11 +162,7 @@ impl State {
         version: &'a Version,
         spec: &'a InstanceTypeSpec,
     ) -> impl Iterator<Item = NodeId> + 'a {
-        version
-            .instances
-            .iter()
-            .filter_map(|instance| self.instances.get(instance))
-            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
+        self.assigned_of_type(version, spec)
             .filter(|instance| !spec.exclusive && keeps_failing(instance))
             .map(|instance| instance.node)
     }

@@ -87,11 +87,7 @@ fn has_contested_port(report: &HeartReport) -> bool {
 
 fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) {
     let reported: BTreeMap<InstanceId, ObservedState> = seen_instances(new_plan.state, report);
-    let known: Vec<&Instance> = node
-        .instances
-        .iter()
-        .filter_map(|instance| new_plan.state.instances.get(instance))
-        .collect();
+    let known: Vec<&Instance> = new_plan.state.instances_of_node(node).collect();
     // Removed instances are forgotten first, because another may already use their port.
     for instance in &known {
         let is_gone = !instance.assigned

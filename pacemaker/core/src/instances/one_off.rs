@@ -228,10 +228,7 @@ impl State {
                 && suits(&node.node.description, spec)
         });
         let has_version = |node: NodeId| {
-            let mut instances = version
-                .instances
-                .iter()
-                .filter_map(|id| self.instances.get(id));
+            let mut instances = self.instances_of(version);
             instances.any(|instance| instance.node == node)
         };
         let node = nodes.min_by_key(|node| {

@@ -50,11 +50,8 @@ pub(crate) fn placement_deadlines(
     elected: Timestamp,
 ) -> impl Iterator<Item = Timestamp> {
     let limit = state.settings().drain_limit;
-    application
-        .versions
-        .values()
-        .flat_map(|version| &version.instances)
-        .filter_map(|id| state.instances.get(id))
+    state
+        .instances_of_application(application)
         .filter_map(move |instance| {
             if instance.assigned
                 && let Some(since) = instance.draining_since
@@ -85,14 +82,10 @@ fn presume_stopped(new_plan: &mut PlanBuilder<'_>, application: &Application) {
     let (state, elected) = (new_plan.state, new_plan.reports.elected);
     let is_exclusive = |spec: &InstanceTypeSpec| spec.exclusive;
     for version in application.versions.values() {
-        if !version.spec.instance_types.iter().any(is_exclusive) {
+        if !version.types().any(is_exclusive) {
             continue;
         }
-        for instance in version
-            .instances
-            .iter()
-            .filter_map(|id| state.instances.get(id))
-        {
+        for instance in state.instances_of(version) {
             if presumed_stopped_at(state, instance, elected).is_some_and(|at| new_plan.now >= at) {
                 new_plan.add(Action::PresumeStopped {
                     instance: instance.id,
@@ -121,10 +114,8 @@ fn plan_type(
     }
     place_missing(new_plan, application, version, spec, &desired, candidates);
     let are_gone = !spec.exclusive
-        || version
-            .instances
-            .iter()
-            .filter_map(|id| state.instances.get(id))
+        || state
+            .instances_of(version)
             .all(|instance| instance.assigned || instance.quiet);
     are_gone
         && desired.missing == 0

@@ -118,7 +118,7 @@ impl Transition<'_> {
         let application = self.state.applications.get(&id)?;
         let version = application.versions.get(&number)?;
         version.package.as_ref()?;
-        let mut types = version.spec.instance_types.iter();
+        let mut types = version.types();
         let position = types.position(|spec| spec.name == *instance_type)?;
         let spec = version.spec.instance_types.get(position)?;
         let desired = self.state.desired_type(application, version, spec);

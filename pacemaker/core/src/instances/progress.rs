@@ -33,12 +33,11 @@ pub(crate) fn has_reached(
     let Some(version) = application.versions.get(&number) else {
         return false;
     };
-    version.spec.instance_types.iter().all(|spec| {
+    version.types().all(|spec| {
         let goal = state.goal_of_type(application, version, spec);
         let wanted = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
         let reached = state
-            .instances_of(version)
-            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
+            .assigned_of_type(version, spec)
             .filter(|instance| match goal {
                 None => true,
                 Some(InstanceGoal::Registered) => {
@@ -83,8 +82,7 @@ pub(crate) fn is_type_settled(
 ) -> bool {
     state.goal_of_type(application, version, spec) != Some(InstanceGoal::Running)
         || state
-            .instances_of(version)
-            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
+            .assigned_of_type(version, spec)
             .all(|instance| match instance.seen.state {
                 InstanceState::Failed | InstanceState::Lost => true,
                 InstanceState::Running => is_met(instance, InstanceGoal::Running),
@@ -114,5 +112,24 @@ impl State {
             .instances
             .iter()
             .filter_map(|instance| self.instances.get(instance))
+    }
+
+    /// The assigned instances of one type of a version.
+    pub(crate) fn assigned_of_type<'a>(
+        &'a self,
+        version: &'a Version,
+        spec: &InstanceTypeSpec,
+    ) -> impl Iterator<Item = &'a Instance> {
+        self.instances_of(version)
+            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
+    }
+
+    /// The instances of all versions of an application.
+    pub(crate) fn instances_of_application<'a>(
+        &'a self,
+        application: &'a Application,
+    ) -> impl Iterator<Item = &'a Instance> {
+        let versions = application.versions.values();
+        versions.flat_map(|version| self.instances_of(version))
     }
 }

@@ -122,7 +122,7 @@ impl State {
             let Some(version) = application.current_version() else {
                 continue;
             };
-            groups.extend(version.spec.instance_types.iter().map(|spec| {
+            groups.extend(version.types().map(|spec| {
                 let instances = self.instances_of(version);
                 let members = instances.filter(|instance| {
                     instance.instance_type == spec.name && instance.wants_process()

@@ -212,10 +212,7 @@ impl State {
     }
 
     fn check_can_isolate(&self) -> Result<(), Rejection> {
-        let hearts = self
-            .nodes
-            .values()
-            .filter(|node| node.has_role(Role::Heart));
+        let hearts = self.nodes_with_role(Role::Heart);
         let mut descriptions = hearts.map(|node| &node.node.description).peekable();
         if descriptions.peek().is_some() && descriptions.all(cannot_isolate) {
             let needs = Capability::Isolation.needs();

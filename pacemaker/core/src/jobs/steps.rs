@@ -18,6 +18,7 @@ use common::job::{JobKind, JobState, StepName};
 use common::protocol::{Feature, ProtocolVersion};
 
 use crate::action::Action;
+use crate::instances::{Level, has_reached};
 use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
@@ -186,6 +187,11 @@ pub(crate) struct StepContext<'a> {
 }
 
 impl<'a> StepContext<'a> {
+    /// True if the instances of the job's version have reached this level.
+    pub(crate) fn has_reached(&self, level: Level) -> bool {
+        has_reached(self.state, self.application, self.version.number, level)
+    }
+
     pub(crate) fn of(state: &'a State, record: &'a JobRecord) -> Option<Self> {
         let application = state.applications.get(&record.job.application)?;
         let version = application.versions.get(&record.job.version_number)?;

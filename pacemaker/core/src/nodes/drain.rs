@@ -141,11 +141,7 @@ impl State {
         };
         let name = &node.node.description.name;
         let busy = |reason: String| Err(RejectionCode::Busy.with(reason));
-        let instances = || {
-            node.instances
-                .iter()
-                .filter_map(|instance| self.instances.get(instance))
-        };
+        let instances = || self.instances_of_node(node);
         let live = instances()
             .filter(|instance| instance.seen.state != InstanceState::Lost)
             .count();

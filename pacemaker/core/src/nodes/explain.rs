@@ -21,11 +21,7 @@ impl State {
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> Vec<String> {
-        let hearts: Vec<&NodeRecord> = self
-            .nodes
-            .values()
-            .filter(|node| node.has_role(Role::Heart))
-            .collect();
+        let hearts: Vec<&NodeRecord> = self.nodes_with_role(Role::Heart).collect();
         if hearts.is_empty() {
             return vec!["no node runs a heart: start one".to_owned()];
         }
@@ -75,8 +71,7 @@ impl State {
         missing: u32,
     ) -> Vec<String> {
         let on_draining: Vec<String> = self
-            .instances_of(version)
-            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
+            .assigned_of_type(version, spec)
             .filter(|instance| {
                 let node = self.nodes.get(&instance.node);
                 node.is_some_and(|node| node.is_draining && !node.silent.contains(&Role::Heart))

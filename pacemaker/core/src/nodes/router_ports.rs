@@ -78,11 +78,7 @@ impl State {
     #[must_use]
     pub fn router_ports(&self, configured: RouterPorts) -> RouterPorts {
         let mut votes: BTreeMap<RouterPorts, (usize, Reverse<NodeId>)> = BTreeMap::new();
-        for node in self
-            .nodes
-            .values()
-            .filter(|node| node.has_role(Role::Router))
-        {
+        for node in self.nodes_with_role(Role::Router) {
             if let Some(ports) = node.router_ports {
                 let (count, _) = votes.entry(ports).or_insert((0, Reverse(node.node.id)));
                 *count = count.saturating_add(1);

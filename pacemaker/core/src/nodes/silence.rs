@@ -246,8 +246,7 @@ fn instances_applications(
     state: &State,
     node: &NodeRecord,
 ) -> impl Iterator<Item = common::id::ApplicationId> {
-    node.instances
-        .iter()
-        .filter_map(|instance| state.instances.get(instance))
+    state
+        .instances_of_node(node)
         .map(|instance| instance.application)
 }

@@ -382,9 +382,7 @@ impl State {
             },
         );
         let types = version
-            .spec
-            .instance_types
-            .iter()
+            .types()
             .filter(|spec| version.quantity(&spec.name) > 0 && !application.has_stopped(spec));
         let alerts = types.filter_map(|spec| {
             let instances = || {

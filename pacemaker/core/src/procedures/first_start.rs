@@ -281,7 +281,7 @@ impl State {
         version: &Version,
         failure: &JobFailure,
     ) -> Option<(InstanceTypeName, u16)> {
-        let mut types = version.spec.instance_types.iter();
+        let mut types = version.types();
         // In its own network, nothing else can have taken the port.
         if types.any(|spec| spec.sandbox.port.is_some() || spec.runtime.image().is_some()) {
             return None;

@@ -285,8 +285,7 @@ impl State {
         &self,
         application: &Application,
     ) -> BTreeSet<ServiceName> {
-        let current = application.current_version().into_iter();
-        let used = current.flat_map(|version| &version.spec.services);
+        let used = application.current_services();
         used.filter(|service| {
             service.has_data() && !self.is_part_of_points(application, &service.name)
         })

@@ -488,11 +488,15 @@ impl Application {
         self.versions.get(&self.current?)
     }
 
+    /// The services that the current version uses.
+    pub(crate) fn current_services(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let current = self.current_version().into_iter();
+        current.flat_map(|version| &version.spec.services)
+    }
+
     /// The instance types of the current version.
     pub(crate) fn current_types(&self) -> impl Iterator<Item = &InstanceTypeSpec> {
-        self.current_version()
-            .into_iter()
-            .flat_map(|version| &version.spec.instance_types)
+        self.current_version().into_iter().flat_map(Version::types)
     }
 
     /// True for a version that another has replaced, and that runs only for an instant rollback.
@@ -527,9 +531,7 @@ impl Version {
     /// The definition of a type in the manifest.
     #[must_use]
     pub fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
-        self.spec
-            .instance_types
-            .iter()
+        self.types()
             .find(|instance_type| instance_type.name == *name)
     }
 
@@ -569,6 +571,11 @@ impl Version {
     #[must_use]
     pub fn quantity(&self, name: &InstanceTypeName) -> u32 {
         self.quantities.get(name).copied().unwrap_or_default()
+    }
+
+    /// Its instance types.
+    pub fn types(&self) -> std::slice::Iter<'_, InstanceTypeSpec> {
+        self.spec.instance_types.iter()
     }
 }
 

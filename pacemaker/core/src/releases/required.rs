@@ -27,9 +27,7 @@ impl Application {
             if version.settings.all.contains_key(name)
                 || version.workspace_secrets.contains_key(name)
                 || version
-                    .spec
-                    .instance_types
-                    .iter()
+                    .types()
                     .any(|one| one.env.contains_key(name.as_str()))
             {
                 continue;

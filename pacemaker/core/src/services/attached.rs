@@ -297,10 +297,7 @@ impl State {
         application: ApplicationId,
         service: &ServiceSpec,
     ) -> Vec<Hidden<Value>> {
-        let application = self.applications.get(&application);
-        let versions = application
-            .into_iter()
-            .flat_map(|application| application.versions.values());
+        let versions = self.versions_of(application);
         let credentials = versions.filter_map(|version| {
             let credentials = version.credentials.as_ref()?.get(service.name.as_str())?;
             let provider = credentials.reveal().get("provider")?.as_str()?;

@@ -170,7 +170,7 @@ impl State {
                 .get(&node)
                 .is_some_and(|one| has_ability(&one.node.description, Capability::Network))
         };
-        let mut types = version.spec.instance_types.iter();
+        let mut types = version.types();
         let is_confined = self.confinement(application, version).network
             && self
                 .instances_of(version)

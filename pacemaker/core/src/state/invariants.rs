@@ -70,12 +70,7 @@ impl State {
             .nodes
             .values()
             .flat_map(|node| &node.instances)
-            .chain(
-                self.applications
-                    .values()
-                    .flat_map(|application| application.versions.values())
-                    .flat_map(|version| &version.instances),
-            )
+            .chain(self.all_versions().flat_map(|version| &version.instances))
             .collect();
         for id in listed {
             if !self.instances.contains_key(id) {

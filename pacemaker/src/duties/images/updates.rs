@@ -212,11 +212,7 @@ impl ImageUpdates {
         resolved.map_err(|error| error.to_string())?;
         // An image that failed, or was rolled back, is not deployed again.
         let is_new = self.context.read(|state| {
-            let mut versions = state
-                .applications()
-                .get(&id)
-                .into_iter()
-                .flat_map(|one| one.versions.values());
+            let mut versions = state.versions_of(id);
             versions.all(|version| version.spec.image_sources() != deploy.spec.image_sources())
         });
         if is_new && read().is_some_and(|(now, _)| now == before) {

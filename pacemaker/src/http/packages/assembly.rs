@@ -70,10 +70,7 @@ pub(super) async fn assemble(
         return Err(invalid("the package would be too large"));
     }
     let is_own = api.read(|state| {
-        let application = state.applications().get(&application);
-        let mut versions = application
-            .into_iter()
-            .flat_map(|one| one.versions.values());
+        let mut versions = state.versions_of(application);
         versions.any(|version| version.source.digest == recipe.base)
     });
     if !is_own {

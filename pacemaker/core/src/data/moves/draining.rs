@@ -16,7 +16,7 @@ impl State {
             return false;
         };
         node.takes_instances()
-            && version.spec.instance_types.iter().all(|spec| {
+            && version.types().all(|spec| {
                 let mut spec = spec.clone();
                 spec.placement.node = None;
                 suits(&node.node.description, &spec)

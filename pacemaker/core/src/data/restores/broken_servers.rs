@@ -102,10 +102,7 @@ impl State {
     #[must_use]
     pub fn has_crashed(&self, server: ApplicationId) -> bool {
         self.applications.get(&server).is_some_and(|server| {
-            let mut instances = server
-                .versions
-                .values()
-                .flat_map(|version| self.instances_of(version));
+            let mut instances = self.instances_of_application(server);
             instances.any(|instance| {
                 instance.assigned
                     && Some(instance.node) == server.data_node

@@ -116,10 +116,7 @@ impl State {
     }
 
     fn uses_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let current = self
-            .applications
-            .get(&id)
-            .and_then(Application::current_version);
+        let current = self.current_version_of(id);
         self.is_directory(id, service)
             && current
                 .is_some_and(|version| version.spec.services.iter().any(|one| one.name == *service))
@@ -174,7 +171,7 @@ impl Transition<'_> {
         };
         let is_done = state.is_missing_data(application)
             || application.current_version().is_none_or(|version| {
-                let mut types = version.spec.instance_types.iter();
+                let mut types = version.types();
                 types.all(|spec| {
                     let is_starting = version.goal == VersionGoal::Running
                         && version.quantity(&spec.name) > 0

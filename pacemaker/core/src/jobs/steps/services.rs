@@ -58,7 +58,7 @@ impl StepLogic for BackUpFirst {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         let (state, application) = (context.state, context.application);
         let has_servers = |version: &Version| {
-            let types = version.spec.instance_types.iter();
+            let types = version.types();
             types
                 .filter(|spec| application.serves_migration(version, spec))
                 .all(|spec| is_type_settled(state, application, version, spec))

@@ -5,7 +5,7 @@ use common::application::InstanceTypeSpec;
 use common::job::waiting_for_builds;
 
 use super::{StepContext, StepLogic};
-use crate::instances::{Level, has_reached};
+use crate::instances::Level;
 use crate::jobs::build::builds_ahead;
 use crate::node_reports::NodeReports;
 use crate::records::applications::{VersionGoal, VersionTarget};
@@ -94,18 +94,18 @@ impl StepLogic for PlaceInstances {
         // Exclusive types only start at the handover.
         let version = change.version(target.application, target.version);
         let starts_now = |spec: &InstanceTypeSpec| !spec.exclusive;
-        if version.is_some_and(|version| version.spec.instance_types.iter().any(starts_now)) {
+        if version.is_some_and(|version| version.types().any(starts_now)) {
             change.begin_carry_over(target);
         }
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        let mut types = context.version.spec.instance_types.iter();
+        let mut types = context.version.types();
         !types.any(|spec| Self::is_missing(context, spec))
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let types = context.version.spec.instance_types.iter();
+        let types = context.version.types();
         types
             .filter(|spec| Self::is_missing(context, spec))
             .flat_map(|spec| {
@@ -122,12 +122,7 @@ pub(crate) struct Register;
 
 impl StepLogic for Register {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        has_reached(
-            context.state,
-            context.application,
-            context.version.number,
-            Level::Registered,
-        )
+        context.has_reached(Level::Registered)
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
@@ -147,12 +142,7 @@ pub(crate) struct Start;
 
 impl StepLogic for Start {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        has_reached(
-            context.state,
-            context.application,
-            context.version.number,
-            Level::Started,
-        )
+        context.has_reached(Level::Started)
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
@@ -165,12 +155,8 @@ pub(crate) struct Healthy;
 
 impl StepLogic for Healthy {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        has_reached(
-            context.state,
-            context.application,
-            context.version.number,
-            Level::Healthy,
-        ) && context.application.page_check != Some(PageCheck::BeforeSwitch)
+        context.has_reached(Level::Healthy)
+            && context.application.page_check != Some(PageCheck::BeforeSwitch)
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {

@@ -11,7 +11,7 @@ use common::id::InstanceId;
 use common::time::Timestamp;
 
 use super::{StepContext, StepLogic};
-use crate::instances::{Level, has_reached};
+use crate::instances::Level;
 use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, SwitchPhase, VersionTarget};
@@ -56,13 +56,7 @@ impl StepLogic for Route {
 
     fn may_complete(&self, context: &StepContext<'_>) -> bool {
         // The new version must still be complete, so that there are always enough instances in the table.
-        is_in_phase(context, SwitchPhase::Both)
-            && has_reached(
-                context.state,
-                context.application,
-                context.version.number,
-                Level::Healthy,
-            )
+        is_in_phase(context, SwitchPhase::Both) && context.has_reached(Level::Healthy)
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {

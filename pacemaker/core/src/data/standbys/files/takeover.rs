@@ -205,10 +205,7 @@ impl State {
     /// True if every live router and heart has caught up with this index of the log.
     #[must_use]
     pub fn has_reached_all_nodes(&self, index: Generation, reports: &NodeReports) -> bool {
-        let hearts = self
-            .nodes
-            .values()
-            .filter(|node| node.has_role(Role::Heart));
+        let hearts = self.nodes_with_role(Role::Heart);
         let mut hearts = hearts.filter(|node| !self.is_silent(node.node.id));
         self.waits_for_routers(index, reports).is_empty()
             && hearts.all(|node| {
@@ -271,10 +268,7 @@ impl State {
     pub fn due_rescue(&self, id: ApplicationId, from: NodeId) -> Option<(NodeId, u64)> {
         let owner = self.applications.get(&id)?;
         let number = *owner.file_standby.former.get(&from)?;
-        let mut instances = owner
-            .versions
-            .values()
-            .flat_map(|one| self.instances_of(one));
+        let mut instances = self.instances_of_application(owner);
         let is_ready = !self.is_silent(from) && instances.all(|one| one.node != from);
         Some((
             self.node_of_steady_files(owner).filter(|_| is_ready)?,
@@ -338,12 +332,7 @@ impl Transition<'_> {
             kept.retain(Backup::outlives_live_data);
         });
         // The user has accepted that the old processes may still run. Those with a lease stop by themselves.
-        let versions = self
-            .state
-            .applications
-            .get(&id)
-            .into_iter()
-            .flat_map(|one| one.versions.values());
+        let versions = self.state.versions_of(id);
         let old = versions.flat_map(|version| self.state.instances_of(version));
         let old =
             old.filter(|one| one.seen.state == InstanceState::Lost && !self.state.is_leased(one));
