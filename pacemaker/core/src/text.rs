@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::limits::{NAME_MAX_CHARACTERS, TAGS_MAX_BYTES};
+use crate::limits::{MESSAGE_MAX_BYTES, NAME_MAX_CHARACTERS, TAGS_MAX_BYTES};
 use crate::records::outcome::{Rejection, RejectionCode};
 
 /// The longest beginning of a text that fits into this many bytes.
@@ -14,6 +14,11 @@ pub(crate) fn truncate(text: &str, bytes: usize) -> String {
         .find(|end| text.is_char_boundary(*end))
         .unwrap_or_default();
     text.get(..end).unwrap_or_default().to_owned()
+}
+
+/// The part of a message that the state keeps.
+pub(crate) fn truncate_message(text: &str) -> String {
+    truncate(text, MESSAGE_MAX_BYTES)
 }
 
 /// The longest end of a text that fits into this many bytes.

@@ -14,14 +14,13 @@ use common::protocol::Feature;
 
 use crate::action::Action;
 use crate::instances::{Level, has_reached};
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::plan_builder::PlanBuilder;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Instance;
 use crate::records::outcome::{Rejection, stale};
 use crate::records::users::PLATFORM;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The number of tolerated restarts, because even good versions crash once.
@@ -82,7 +81,7 @@ impl State {
             let is_crashing = |instance: &Instance| instance.seen.restarts > RESTARTS_TOLERATED;
             instances
                 .all(is_crashing)
-                .then(|| truncate(&message, MESSAGE_MAX_BYTES))
+                .then(|| truncate_message(&message))
         })
     }
 }

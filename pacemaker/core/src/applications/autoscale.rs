@@ -13,12 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::checks::check_idle;
 use super::scale::Scale;
 use crate::cluster::VersionPlacement;
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Scaling, Version};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 pub use self::rule::{Demand, Scaler, WINDOW};
@@ -94,7 +93,7 @@ impl LogCommand for Autoscale {
         let scaling = Scaling {
             at: change.now(),
             quantity: self.quantity,
-            reason: truncate(&self.reason, MESSAGE_MAX_BYTES),
+            reason: truncate_message(&self.reason),
             limit: self.limit.clone(),
         };
         if let Some(application) = change.application(self.application) {

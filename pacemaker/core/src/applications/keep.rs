@@ -21,7 +21,6 @@ use serde::{Deserialize, Serialize};
 
 use super::check_idle;
 use crate::instances::{has_no_process, is_silent};
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::{Application, CarryOver, Version, VersionTarget};
@@ -29,7 +28,7 @@ use crate::records::instances::Exposure;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::updates::UpdateStage;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Keeps paths in addition to those of the manifest, or stops that.
@@ -97,7 +96,7 @@ impl LogCommand for KeepPaths {
 
 impl KeepPaths {
     fn describe(&self) -> String {
-        truncate(&keep::describe(&self.paths), MESSAGE_MAX_BYTES)
+        truncate_message(&keep::describe(&self.paths))
     }
 
     /// The paths that the application keeps by command afterwards.

@@ -17,7 +17,7 @@ use common::repository::{FetchError, Fetched};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{
-    APPLICATIONS_MAX, FETCHES_KEPT, MESSAGE_MAX_BYTES, NAME_MAX_CHARACTERS, PREVIEWS_MAX,
+    APPLICATIONS_MAX, FETCHES_KEPT, NAME_MAX_CHARACTERS, PREVIEWS_MAX,
     REPOSITORY_TEXT_MAX_CHARACTERS,
 };
 use crate::log_command::{AuditMessage, LogCommand};
@@ -25,7 +25,7 @@ use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository, Watch};
 use crate::state::State;
-use crate::text::{tail, truncate};
+use crate::text::{tail, truncate, truncate_message};
 use crate::transition::Transition;
 
 /// Connects an application to a repository, or disconnects it.
@@ -269,14 +269,11 @@ impl LogCommand for RecordFetch {
             pull_request: self.pull_request,
             ended,
             fetched: self.fetched.clone(),
-            failure: failure.map(|failure| truncate(failure, MESSAGE_MAX_BYTES)),
+            failure: failure.map(|failure| truncate_message(failure)),
             error: self.error.as_ref().map(|error| FetchError {
                 code: truncate(&error.code, NAME_MAX_CHARACTERS),
-                why: truncate(&error.why, MESSAGE_MAX_BYTES),
-                next: error
-                    .next
-                    .as_ref()
-                    .map(|next| truncate(next, MESSAGE_MAX_BYTES)),
+                why: truncate_message(&error.why),
+                next: error.next.as_deref().map(truncate_message),
                 output: tail(&error.output, OUTPUT_TAIL_MAX_BYTES),
                 job: error.job,
             }),

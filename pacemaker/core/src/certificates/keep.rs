@@ -5,12 +5,12 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::due::is_within_week;
-use crate::limits::{CERTIFICATES_MAX, MESSAGE_MAX_BYTES};
+use crate::limits::CERTIFICATES_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::certificates::{CertificateFailure, KnownCertificate, Origin};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Adds a certificate that an administrator provided or an authority signed.
@@ -183,7 +183,7 @@ impl LogCommand for RecordCertificateFailure {
         }
         let before = failures.get(&self.name).map_or(0, |before| before.count);
         let failure = CertificateFailure {
-            why: truncate(&self.why, MESSAGE_MAX_BYTES),
+            why: truncate_message(&self.why),
             count: before.saturating_add(u32::from(self.is_refusal)),
             again: self.again,
             is_unreachable: self.is_unreachable,

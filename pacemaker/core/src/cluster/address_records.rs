@@ -7,12 +7,11 @@ use common::network::is_private;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::network::AddressRecords;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// A record to add or to remove.
@@ -65,10 +64,7 @@ impl LogCommand for RecordAddressChange {
             .as_mut()
             .filter(|records| records.name == *name)
         {
-            records.failure = self
-                .failure
-                .as_ref()
-                .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+            records.failure = self.failure.as_deref().map(truncate_message);
             if self.failure.is_none() {
                 records.published.retain(|one| one != address);
                 records.published.extend(is_wanted.then_some(address));

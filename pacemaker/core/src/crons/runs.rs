@@ -7,11 +7,10 @@ use common::time::{Span, Timestamp};
 use super::decide::Slot;
 use crate::limits::{
     CRON_RUNNING_MAX, CRON_RUNNING_PER_APPLICATION, CRON_RUNS_KEPT, CRON_RUNS_MAX,
-    MESSAGE_MAX_BYTES,
 };
 use crate::records::crons::{CronRecord, CronResult, CronRun, RunPhase};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The fewest runs that a cron keeps: the last one that ended, and an active one.
@@ -228,7 +227,7 @@ impl Transition<'_> {
             run.duration = ending.duration;
             run.instance = ending.instance;
             run.status = ending.status;
-            run.words = truncate(ending.message, MESSAGE_MAX_BYTES);
+            run.words = truncate_message(ending.message);
         });
         let Some(record) = self.cron(application, &cron) else {
             return;
@@ -284,7 +283,7 @@ impl Transition<'_> {
             } else {
                 format!("{}; not tried again: {reason}", run.words)
             };
-            run.words = truncate(&message, MESSAGE_MAX_BYTES);
+            run.words = truncate_message(&message);
         });
         if let Some(record) = self.cron(application, &cron) {
             record.live.remove(&id);

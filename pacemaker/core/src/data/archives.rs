@@ -14,13 +14,13 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
+use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::archives::{Archive, Chain, LogHead};
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Records what the leader has archived or found.
@@ -173,9 +173,7 @@ impl Archive {
             }
             ArchiveEvent::Found(_) => {}
             ArchiveEvent::Status(failure) => {
-                self.failure = failure
-                    .as_ref()
-                    .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+                self.failure = failure.as_deref().map(truncate_message);
             }
         }
     }

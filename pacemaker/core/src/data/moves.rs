@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 use super::backups::results::RecordBackup;
 use crate::applications::{check_busy, check_idle};
 use crate::instances::{Level, has_no_process, has_reached, keeps_failing};
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::backups::Backup;
@@ -30,7 +29,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::Move;
 use crate::services::check_service;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The state of an application on the node that its files moved to.
@@ -393,7 +392,7 @@ impl RecordBackup {
                 order: self.order,
                 at: now,
                 failure: failure.map(|reason| {
-                    let reason = truncate(reason, MESSAGE_MAX_BYTES);
+                    let reason = truncate_message(reason);
                     reason + revert_message.as_deref().unwrap_or_default()
                 }),
                 task: keeps_replaced.then_some(OrderView::Move),

@@ -8,10 +8,9 @@ use common::node::Role;
 use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 
 /// The way to get all backups off the machines.
 const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, including the cluster's own";
@@ -239,7 +238,7 @@ impl State {
             }
         }
         let problems = by_remedy.into_iter().map(|((node, remedy), names)| {
-            let names = truncate(&names.join(", "), MESSAGE_MAX_BYTES);
+            let names = truncate_message(&names.join(", "));
             format!("All copies of {names} are on node {node}, including the backups. {remedy}.")
         });
         problems.collect()

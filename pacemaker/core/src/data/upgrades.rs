@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::{BackupTask, OrderBackup};
 use crate::applications::check_busy;
-use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::Backups;
@@ -29,7 +29,7 @@ use crate::records::services::ServiceReference;
 use crate::records::upgrades::{MajorVersions, OldServerData, Upgrade, UpgradeStep};
 use crate::services::check_service;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Upgrades the managed server of a service, or goes back to the data that the last upgrade replaced.
@@ -161,7 +161,7 @@ impl LogCommand for RecordUpgrade {
         };
         let failure = match (self.step, &self.outcome) {
             (UpgradeStep::Switch, UpgradeOutcome::Failed(reason)) => {
-                upgrade.failure = Some(truncate(reason, MESSAGE_MAX_BYTES));
+                upgrade.failure = Some(truncate_message(reason));
                 upgrade.step = UpgradeStep::Start;
                 None
             }
@@ -314,7 +314,7 @@ impl Transition<'_> {
             orders.ended = Some(EndedOrder {
                 order,
                 at,
-                failure: failure.map(|reason| truncate(&reason, MESSAGE_MAX_BYTES)),
+                failure: failure.map(|reason| truncate_message(&reason)),
                 // Older clients know no value for upgrades.
                 task: None,
                 restored: None,

@@ -10,10 +10,9 @@ use common::id::{ApplicationName, WorkspaceStub};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::definitions::{Code, Definition};
 use crate::records::rules::AccessRules;
-use crate::text::truncate;
+use crate::text::truncate_message;
 
 /// One effect of a change on one application.
 #[derive(Debug, PartialEq, Eq)]
@@ -337,6 +336,6 @@ impl Definition {
             .iter()
             .map(|one| label(one.part, &one.name))
             .collect();
-        truncate(&format!("changed {}", labels.join(", ")), MESSAGE_MAX_BYTES)
+        truncate_message(&format!("changed {}", labels.join(", ")))
     }
 }

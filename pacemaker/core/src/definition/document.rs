@@ -13,12 +13,11 @@ use common::secret::Hidden;
 
 use super::operations::{merge, union};
 use super::{invalid, is_secret};
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::definitions::{Code, Definition, Previews, Variables};
 use crate::records::outcome::Rejection;
 use crate::records::rules::AccessRules;
 use crate::records::settings::Value;
-use crate::text::truncate;
+use crate::text::truncate_message;
 
 /// The treatment of what a document does not mention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,10 +257,9 @@ impl Definition {
         if missing.is_empty() {
             return Ok(());
         }
-        Err(invalid(truncate(
-            &format!("the file has no secrets, so add these first, or leave them out: {missing}"),
-            MESSAGE_MAX_BYTES,
-        )))
+        Err(invalid(truncate_message(&format!(
+            "the file has no secrets, so add these first, or leave them out: {missing}"
+        ))))
     }
 
     fn import_service(

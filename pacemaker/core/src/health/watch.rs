@@ -7,14 +7,13 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{PageSource, troubles};
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::applications::VersionTarget;
 use crate::records::health::ReleaseWatch;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The most failed requests that are repeated at the baseline.
@@ -51,11 +50,7 @@ impl LogCommand for FailRelease {
             application: self.application,
             version: self.watch.baseline,
         };
-        change.retreat(
-            self.watch.version,
-            target,
-            truncate(&self.reason, MESSAGE_MAX_BYTES),
-        )?;
+        change.retreat(self.watch.version, target, truncate_message(&self.reason))?;
         if let Some(application) = change.application(self.application) {
             application.watch = None;
         }

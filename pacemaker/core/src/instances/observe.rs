@@ -14,13 +14,12 @@ use common::protocol::Feature;
 
 use super::desired_state::has_no_process;
 use crate::action::Action;
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::plan_builder::PlanBuilder;
 use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Rejection, stale};
 use crate::state::State;
-use crate::text::{tail, truncate};
+use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
 
 /// Examines nodes with new reports. Those without any news are removed from the list.
@@ -182,7 +181,7 @@ fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
     let reason = report.unready.as_ref()?;
     state
         .supports(Feature::Readiness)
-        .then(|| truncate(reason, MESSAGE_MAX_BYTES))
+        .then(|| truncate_message(reason))
 }
 
 /// True if the heart reports an instance as overloaded, once every pacemaker supports that.
@@ -221,10 +220,7 @@ impl Transition<'_> {
         }
         instance.seen = ObservedState {
             failure: failure.clone(),
-            unready: seen
-                .unready
-                .as_ref()
-                .map(|reason| truncate(reason, MESSAGE_MAX_BYTES)),
+            unready: seen.unready.as_deref().map(truncate_message),
             ..seen.clone()
         };
         instance.generation = index;
@@ -281,14 +277,12 @@ impl Transition<'_> {
 pub(crate) fn truncated(state: &State, failure: &Failure) -> Failure {
     Failure {
         code: failure.code,
-        message: truncate(&failure.message, MESSAGE_MAX_BYTES),
+        message: truncate_message(&failure.message),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         fields: if state.supports(Feature::FailureFields) {
             let paths = failure.fields.new_databases.iter().take(PATHS_MAX);
             FailureFields {
-                new_databases: paths
-                    .map(|path| truncate(path, MESSAGE_MAX_BYTES))
-                    .collect(),
+                new_databases: paths.map(|path| truncate_message(path)).collect(),
                 ..failure.fields
             }
         } else {

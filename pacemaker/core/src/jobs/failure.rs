@@ -4,9 +4,8 @@ use common::id::JobId;
 use common::instance::{Failure, FailureCode, OUTPUT_TAIL_MAX_BYTES};
 use common::job::{JobFailure, StepName};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::instances::Instance;
-use crate::text::{tail, truncate};
+use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
 
 /// The failure of a job, from a heart's report.
@@ -23,7 +22,7 @@ pub(crate) fn job_failure(
     JobFailure {
         step,
         code,
-        message: truncate(message, MESSAGE_MAX_BYTES),
+        message: truncate_message(message),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         instance,
         fields: failure.fields.clone(),

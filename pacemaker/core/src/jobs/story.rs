@@ -3,12 +3,11 @@
 use common::api::stories::{JobStory, NextStep};
 use common::job::{Job, JobKind, JobState, StepName};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 use common::id::JobId;
 use common::plan::{PlanItem, PlanTopic};
@@ -131,7 +130,7 @@ impl Transition<'_> {
         findings.extend(items.iter().map(|item| PlanItem {
             kind: item.kind,
             topic: item.topic,
-            ..PlanItem::notice(truncate(&item.text, MESSAGE_MAX_BYTES))
+            ..PlanItem::notice(truncate_message(&item.text))
         }));
         findings.truncate(FINDINGS_MAX);
     }
@@ -164,7 +163,7 @@ impl LogCommand for SetFindings {
             .take(SET_FINDINGS_MAX)
             .map(|item| PlanItem {
                 kind: item.kind,
-                ..PlanItem::notice(truncate(&item.text, MESSAGE_MAX_BYTES))
+                ..PlanItem::notice(truncate_message(&item.text))
             });
         let record = change.job(self.job).ok_or_else(missing)?;
         record.story.get_or_insert_default().findings = findings.collect();

@@ -9,14 +9,13 @@ use common::node::NodeState;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::records::applications::Application;
 use crate::records::crons::RunPhase;
 use crate::records::protection::ApprovalRequest;
 use crate::records::repositories::{BRANCH, FetchRecord};
 use crate::records::users::{PLATFORM, Scope};
 use crate::state::State;
-use crate::text::{tail, truncate};
+use crate::text::{tail, truncate, truncate_message};
 
 /// The lines of output in a message, and their bytes: Discord takes 2,000 characters for everything.
 const OUTPUT_LINES: usize = 10;
@@ -46,7 +45,7 @@ impl Alert {
         let notification = Notification {
             cause,
             title: truncate(title, TITLE_BYTES),
-            text: truncate(text, MESSAGE_MAX_BYTES),
+            text: truncate_message(text),
             ..Notification::default()
         };
         Self {

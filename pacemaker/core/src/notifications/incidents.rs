@@ -8,12 +8,12 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Alert;
-use crate::limits::{INCIDENTS_MAX, MESSAGE_MAX_BYTES, OUTBOX_MAX};
+use crate::limits::{INCIDENTS_MAX, OUTBOX_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::notifications::{Channel, Delivery, Incident};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Records new and ended problems, and queues a message for each channel that needs one. Repeating it changes nothing.
@@ -67,10 +67,7 @@ impl LogCommand for RecordDelivery {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Some(channel) = change.state.notifications.channels.get_mut(&self.channel) {
-            channel.failure = self
-                .failure
-                .as_ref()
-                .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+            channel.failure = self.failure.as_deref().map(truncate_message);
             let done = channel
                 .outbox
                 .pop_front_if(|first| Some(first.number) == self.done);

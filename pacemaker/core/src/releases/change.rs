@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::required::missing_settings;
 use crate::applications::check_idle;
 use crate::jobs::{switching_steps, with_release};
-use crate::limits::{APPLICATIONS_MAX, MESSAGE_MAX_BYTES};
+use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::settings::{Value, check_settings, setting_key};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The new values by name. None unsets a variable.
@@ -228,7 +228,7 @@ impl ChangeSettings {
         let text: Vec<String> = parts
             .map(|(what, names)| format!("{what} {names}"))
             .collect();
-        truncate(&text.join("; "), MESSAGE_MAX_BYTES)
+        truncate_message(&text.join("; "))
     }
 }
 

@@ -16,13 +16,12 @@ use common::repository::{FetchError, Fetched};
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::repositories::{BRANCH, Head, PendingFetch, Repository, Watch};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// How long looks may fail before the channels are told. Forges are down for minutes now and then.
@@ -104,7 +103,7 @@ impl RecordLook {
         match &self.outcome {
             Err(reason) => {
                 let since = watch.failing.map_or(now, |(since, _)| since);
-                watch.failing = Some((since, truncate(reason, MESSAGE_MAX_BYTES)));
+                watch.failing = Some((since, truncate_message(reason)));
             }
             Ok((commit, verdict)) => {
                 let known = watch.head.take().filter(|head| head.commit == *commit);

@@ -15,14 +15,14 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::plans::ArchiveGoal;
-use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::archives::Archive;
 use crate::records::backups::{Backup, Backups};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::services::check_service;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Orders a backup of the data that a service had at an earlier time.
@@ -147,7 +147,7 @@ impl Backups {
                 self.kept.push(backup);
                 recovery.backup = Some(self.last);
             }
-            Err(reason) => recovery.failure = Some(truncate(reason, MESSAGE_MAX_BYTES)),
+            Err(reason) => recovery.failure = Some(truncate_message(reason)),
         }
         self.archive.recovery = Some(recovery);
     }

@@ -11,13 +11,13 @@ use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{CLUSTER_BACKUPS_KEPT, MESSAGE_MAX_BYTES};
+use crate::limits::CLUSTER_BACKUPS_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::{ClusterBackup, ClusterBackups, LockedKey};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The shortest time between two scheduled backups, and the pause after a failure. Each backs up all services.
@@ -174,10 +174,7 @@ impl LogCommand for RecordClusterBackup {
                     "it lacks {} packages that no pacemaker could provide",
                     backup.missing
                 );
-                let fault = backup
-                    .fault
-                    .as_ref()
-                    .map(|fault| truncate(fault, MESSAGE_MAX_BYTES));
+                let fault = backup.fault.as_deref().map(truncate_message);
                 backups.failure = (backup.missing > 0)
                     .then_some(reason)
                     .or_else(|| fault.clone())
@@ -208,7 +205,7 @@ impl LogCommand for RecordClusterBackup {
             }
             // The note was repeated, or the bucket is no longer known.
             Ok(_) => {}
-            Err(reason) => backups.failure = Some((now, truncate(reason, MESSAGE_MAX_BYTES))),
+            Err(reason) => backups.failure = Some((now, truncate_message(reason))),
         }
         Ok(Outcome::Done)
     }

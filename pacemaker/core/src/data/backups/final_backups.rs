@@ -13,14 +13,14 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{FINAL_BACKUPS_MAX, MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::limits::{FINAL_BACKUPS_MAX, REPLACED_DATA_KEPT};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, Backups, FinalBackup};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Drops the backups of deleted services that have been kept long enough.
@@ -154,7 +154,7 @@ impl Transition<'_> {
             "backup_failed",
             format!(
                 "could not make a final backup of `{service}`: {}. To delete `{}` anyway, add `--no-backup`",
-                truncate(reason, MESSAGE_MAX_BYTES).trim_end_matches('.'),
+                truncate_message(reason).trim_end_matches('.'),
                 application.name
             ),
         );

@@ -8,13 +8,13 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::DueBackup;
-use crate::limits::{MESSAGE_MAX_BYTES, REPLACED_DATA_KEPT};
+use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
 use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Records the outcome of an order.
@@ -183,7 +183,7 @@ impl Backups {
         };
         let keeps_replaced = protocol.supports(Feature::ReplacedData);
         let failure = result.outcome.as_ref().err();
-        let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+        let failure = failure.map(|reason| truncate_message(reason));
         if keeps_replaced && matches!(wanted.kind, OrderKind::BackUp(_)) {
             self.failure = failure.clone().map(|reason| (now, reason));
         }

@@ -12,12 +12,12 @@ use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{MESSAGE_MAX_BYTES, RECOVERY_WINDOW};
+use crate::limits::RECOVERY_WINDOW;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{Backup, BackupLocation, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Up to this size, restoring everything takes seconds, so each backup is tested in full.
@@ -77,7 +77,7 @@ impl LogCommand for RecordTestRestore {
         {
             return Err(stale(format!("`{}` was deleted", self.service)));
         }
-        let shortened = |text: &String| truncate(text, MESSAGE_MAX_BYTES);
+        let shortened = |text: &String| truncate_message(text);
         let test = TestRestore {
             contents: self.test.contents.as_ref().map(shortened),
             failure: self.test.failure.as_ref().map(shortened),

@@ -15,13 +15,12 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::replication::{FileStandby, NodeCopy};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Records the leader's work on the standby of files.
@@ -75,7 +74,7 @@ impl LogCommand for StepFileStandby {
                 (record.complete, record.trouble) = (Some((*copy, *at)), None);
             }
             FileStandbyStep::Failed(reason) => {
-                record.trouble = Some(truncate(reason, MESSAGE_MAX_BYTES));
+                record.trouble = Some(truncate_message(reason));
             }
             FileStandbyStep::Place(_) | FileStandbyStep::Copied(..) => {
                 return Err(stale("that node cannot have the standby now"));

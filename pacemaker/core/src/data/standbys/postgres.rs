@@ -23,7 +23,6 @@ use common::replication::CREDENTIAL;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::Exposure;
@@ -31,7 +30,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::replication::{Replication, StandbyPhase};
 use crate::services::check_service;
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 pub use self::decision::{Instruction, ServerNodeReports};
@@ -195,9 +194,7 @@ impl Replication {
                 self.destination = None;
             }
             (ReplicationStep::Report(trouble), _) => {
-                self.trouble = trouble
-                    .as_deref()
-                    .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+                self.trouble = trouble.as_deref().map(truncate_message);
             }
             (ReplicationStep::Finish, _) if !self.is_wanted && self.retired.is_empty() => {}
             _ => return Err(stale("the standby is in another phase")),
@@ -367,7 +364,7 @@ impl Transition<'_> {
             .application(id)
             .and_then(Application::directory_backups)
         {
-            let failure = failure.map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+            let failure = failure.map(|reason| truncate_message(reason));
             orders.ended = Some(EndedOrder {
                 order: orders.orders,
                 at,

@@ -8,13 +8,12 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::INTERVAL_MIN;
-use crate::limits::MESSAGE_MAX_BYTES;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::ClusterBackup;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::text::truncate;
+use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// The backups that are kept: a rehearsal may still be reading the one before the newest.
@@ -51,7 +50,7 @@ impl LogCommand for RecordRecentBackup {
             .result
             .as_ref()
             .err()
-            .map(|reason| truncate(reason, MESSAGE_MAX_BYTES));
+            .map(|reason| truncate_message(reason));
         if is_new && let Ok(backup) = &self.result {
             recent.failure = (backup.missing > 0).then(|| {
                 format!(
