@@ -248,15 +248,7 @@ pub(crate) async fn check(
     let request = ServiceRequest {
         owner: ApplicationId(0),
         name: ApplicationName::parse("check").map_err(invalid)?,
-        service: ServiceSpec {
-            name: ServiceName::parse("check").map_err(invalid)?,
-            plugin: name.clone(),
-            parameters: Hidden::default(),
-            env: BTreeMap::new(),
-            extensions: Vec::new(),
-            standby: false,
-            version: None,
-        },
+        service: ServiceSpec::new(ServiceName::parse("check").map_err(invalid)?, name.clone()),
         password: 0,
         offer: Some(offer),
         is_managed: false,

@@ -220,10 +220,7 @@ async fn act_on_version(
     {
         return Ok(started);
     }
-    let target = VersionTarget {
-        application,
-        version,
-    };
+    let target = VersionTarget::new(application, version);
     let command = match action {
         VersionAction::Start => Command::StartVersion(StartVersion(target)),
         VersionAction::Stop => Command::StopVersion(StopVersion(target)),

@@ -131,12 +131,11 @@ pub(super) async fn final_backup(
 }
 
 fn backup_command(occasion: BackupReason, (application, service): Service) -> Command {
-    Command::OrderBackup(OrderBackup {
+    Command::OrderBackup(OrderBackup::new(
         application,
         service,
-        task: BackupTask::MakeFor(occasion),
-        of: None,
-    })
+        BackupTask::MakeFor(occasion),
+    ))
 }
 
 /// Proposes a command in the caller's name, without the request's idempotency key.

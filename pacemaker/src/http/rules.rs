@@ -102,10 +102,7 @@ async fn set_weight(
     call: Call<ApplicationId, NoQuery, Weight>,
 ) -> ApiResult<JobStarted> {
     let Weight { version, percent } = call.body;
-    let target = VersionTarget {
-        application: call.path,
-        version,
-    };
+    let target = VersionTarget::new(call.path, version);
     let command = Command::WeighVersion(WeighVersion { target, percent });
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }

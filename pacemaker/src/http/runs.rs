@@ -175,10 +175,7 @@ fn run_record(
     command: Option<Sealed>,
 ) -> command::StartRun {
     command::StartRun {
-        target: VersionTarget {
-            application: assigned.subject.application_id,
-            version: assigned.subject.version,
-        },
+        target: VersionTarget::new(assigned.subject.application_id, assigned.subject.version),
         instance_type: assigned.instance_type.clone(),
         node,
         program,

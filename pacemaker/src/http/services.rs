@@ -1,6 +1,5 @@
 //! Services of applications: their sizes and their backups.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -18,7 +17,6 @@ use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::manifest::service::{ATTACHED, ExportedData};
 use common::rights::UserRole;
-use common::secret::Hidden;
 use futures_util::TryStreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{
@@ -121,10 +119,7 @@ async fn restore(
         application,
         service,
         task: BackupTask::Restore(backup),
-        of: of.map(|origin| ServiceReference {
-            application: origin.application,
-            service: origin.service,
-        }),
+        of: of.map(service_reference),
     };
     propose(&api, call.key, command).await
 }
@@ -279,12 +274,7 @@ pub(super) async fn request_backup(
     (application, service): (ApplicationId, ServiceName),
     task: BackupTask,
 ) -> ApiResult<OrderAccepted> {
-    let command = OrderBackup {
-        application,
-        service,
-        task,
-        of: None,
-    };
+    let command = OrderBackup::new(application, service, task);
     propose(api, key, command).await
 }
 
@@ -292,6 +282,13 @@ async fn propose(api: &Api, key: Key, command: OrderBackup) -> ApiResult<OrderAc
     let (application, service) = (command.application, command.service.clone());
     api.propose(key.once(Command::OrderBackup(command))).await?;
     Ok(last_order(api, application, &service))
+}
+
+fn service_reference(origin: Origin) -> ServiceReference {
+    ServiceReference {
+        application: origin.application,
+        service: origin.service,
+    }
 }
 
 async fn move_to(
@@ -374,15 +371,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
     let command = Command::AddService(AddService {
         workspace,
         application,
-        service: ServiceSpec {
-            name: service,
-            plugin,
-            parameters: Hidden::default(),
-            env: BTreeMap::new(),
-            extensions: Vec::new(),
-            standby: false,
-            version: None,
-        },
+        service: ServiceSpec::new(service, plugin),
     });
     let job = match api.propose(call.key.once(command)).await? {
         Outcome::Done => None,
@@ -399,24 +388,13 @@ async fn attach(
     if let Some(origin) = &call.body.of {
         may_use(&api, &call.caller, origin)?;
     }
-    let of = call.body.of.map(|origin| ServiceReference {
-        application: origin.application,
-        service: origin.service,
-    });
+    let of = call.body.of.map(service_reference);
     let attached = PluginName::parse(ATTACHED).ok().filter(|_| of.is_some());
     let Some(plugin) = attached.or(call.body.plugin) else {
         let reason = "Give `plugin` for a new service, or `of` for another application's service.";
         return Err(Failure::bad_request("service_invalid", reason));
     };
-    let service = ServiceSpec {
-        name: name.clone(),
-        plugin,
-        parameters: Hidden::default(),
-        env: BTreeMap::new(),
-        extensions: Vec::new(),
-        standby: false,
-        version: None,
-    };
+    let service = ServiceSpec::new(name.clone(), plugin);
     let attached = Some((service, of));
     change_attached(&api, call.key, (application, name), attached).await
 }

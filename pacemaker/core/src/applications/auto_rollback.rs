@@ -146,10 +146,7 @@ impl Transition<'_> {
         let Some((version, reason)) = found else {
             return Err(stale(format!("application {id} need not be rolled back")));
         };
-        let target = VersionTarget {
-            application: id,
-            version,
-        };
+        let target = VersionTarget::new(id, version);
         self.retreat(from, target, reason)
     }
 

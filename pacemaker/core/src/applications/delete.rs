@@ -95,10 +95,7 @@ impl DeleteApplication {
         }
         // A job belongs to a version, so this one shows the version that users know.
         let newest = VersionNumber(application.last_version);
-        let target = VersionTarget {
-            application: self.application,
-            version: application.current.unwrap_or(newest),
-        };
+        let target = VersionTarget::new(self.application, application.current.unwrap_or(newest));
         let mut steps = Vec::from_iter(first);
         steps.extend([StepName::Drain, StepName::Deregister]);
         if !application.services.is_empty() || !application.going.is_empty() {

@@ -362,10 +362,7 @@ impl Transition<'_> {
         version: Version,
         claimed: BTreeSet<String>,
     ) -> VersionTarget {
-        let target = VersionTarget {
-            application: application.id,
-            version: version.number,
-        };
+        let target = VersionTarget::new(application.id, version.number);
         let id = application.id;
         let counters = &mut self.state.counters;
         counters.application = counters.application.max(id.0);

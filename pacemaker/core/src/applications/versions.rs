@@ -28,10 +28,10 @@ impl Rollback {
     /// The command that it stands for while a release has a weight, because that is the latest change.
     fn as_canary_stop(self, state: &State) -> Option<StopVersion> {
         let canary = state.applications.get(&self.application)?.rules.trial?;
-        Some(StopVersion(VersionTarget {
-            application: self.application,
-            version: canary.version,
-        }))
+        Some(StopVersion(VersionTarget::new(
+            self.application,
+            canary.version,
+        )))
     }
 }
 
@@ -76,10 +76,7 @@ impl LogCommand for Rollback {
                 application.name
             )));
         };
-        let target = VersionTarget {
-            application: self.application,
-            version,
-        };
+        let target = VersionTarget::new(self.application, version);
         change.make_current(JobKind::Rollback, target)
     }
 }

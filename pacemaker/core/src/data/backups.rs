@@ -64,6 +64,19 @@ pub struct OrderBackup {
     pub of: Option<ServiceReference>,
 }
 
+impl OrderBackup {
+    /// An order that involves no other service.
+    #[must_use]
+    pub const fn new(application: ApplicationId, service: ServiceName, task: BackupTask) -> Self {
+        Self {
+            application,
+            service,
+            task,
+            of: None,
+        }
+    }
+}
+
 /// The actions on the data of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupTask {

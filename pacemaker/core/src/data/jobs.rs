@@ -149,13 +149,7 @@ impl Transition<'_> {
             let version = application
                 .current
                 .or_else(|| application.versions.keys().next_back().copied())?;
-            Some((
-                VersionTarget {
-                    application: application.id,
-                    version,
-                },
-                service.clone(),
-            ))
+            Some((VersionTarget::new(application.id, version), service.clone()))
         };
         let Some((target, service)) = subject().filter(|_| self.state.supports(Feature::DataJobs))
         else {

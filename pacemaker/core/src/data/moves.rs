@@ -448,10 +448,7 @@ impl Transition<'_> {
             return;
         };
         let (target, quantities) = (
-            VersionTarget {
-                application: id,
-                version: version.number,
-            },
+            VersionTarget::new(id, version.number),
             version.quantities.clone(),
         );
         for (instance_type, quantity) in &quantities {

@@ -227,12 +227,7 @@ impl Transition<'_> {
             upgrade.step = UpgradeStep::Switch;
             return Ok(());
         }
-        let order = OrderBackup {
-            application: serves.application,
-            service: serves.service.clone(),
-            task: BackupTask::Make,
-            of: None,
-        };
+        let order = OrderBackup::new(serves.application, serves.service.clone(), BackupTask::Make);
         order.apply(self).map_err(|refusal| refusal.message)?;
         if let Some(backups) = self.backups(serves.application, &serves.service) {
             upgrade.last_backup = backups.last;

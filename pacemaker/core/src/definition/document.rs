@@ -9,7 +9,6 @@ use common::application::{CronKey, CronSpec, InstanceTypeSpec, ServiceSpec};
 use common::id::ServiceName;
 use common::manifest::added_cron::NewCron;
 use common::manifest::service::{ATTACHED, FILESYSTEM, PARAMETERS};
-use common::secret::Hidden;
 
 use super::operations::{merge, union};
 use super::{invalid, is_secret};
@@ -287,13 +286,8 @@ impl Definition {
                 )));
             }
             None => self.services.push(ServiceSpec {
-                name,
-                plugin: document.plugin,
-                parameters: Hidden::default(),
                 env,
-                extensions: Vec::new(),
-                standby: false,
-                version: None,
+                ..ServiceSpec::new(name, document.plugin)
             }),
         }
         Ok(())

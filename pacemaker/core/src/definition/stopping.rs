@@ -43,10 +43,7 @@ impl LogCommand for SetStopped {
         let application = change.state.find_application(self.application)?;
         application.check_scrubbed()?;
         let version = crate::services::renewal::current(application)?.number;
-        let target = VersionTarget {
-            application: self.application,
-            version,
-        };
+        let target = VersionTarget::new(self.application, version);
         change.set_stopped(self.application, self.is_stopped.then_some(Stopped::All));
         Ok(if self.is_stopped {
             change.begin_job(JobKind::Stop, target, &[StepName::Stop])

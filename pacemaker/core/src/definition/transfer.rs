@@ -250,13 +250,7 @@ impl Transition<'_> {
                         source.orders().next().is_none()
                             && (!is_published || self.state.is_quiet(source)),
                     )?;
-                    OrderBackup {
-                        application: from,
-                        service,
-                        task: BackupTask::MakeFor(reason),
-                        of: None,
-                    }
-                    .apply(self)?;
+                    OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(self)?;
                     TransferStage::BackingUp
                 }
                 TransferStage::Deploying | TransferStage::Waiting | TransferStage::BackingUp => {

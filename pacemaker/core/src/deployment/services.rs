@@ -3,36 +3,18 @@
 //! Only an application that has never run gets them. A running one has its data somewhere already, and a new
 //! `DATABASE_URL` would hide it.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use common::api::applications::SuggestedService;
 use common::application::ServiceSpec;
 use common::application::keep::KeptPath;
 use common::credentials::default_variables;
-use common::id::{PluginName, ServiceName};
+use common::id::ServiceName;
 use common::manifest::service;
 use common::protocol::Feature;
-use common::secret::Hidden;
 use common::suggestions::{LINK_MEDIA, MEDIA, SERVICES_KEY};
 
 use super::draft::Draft;
-
-fn new_service(
-    name: ServiceName,
-    plugin: PluginName,
-    env: BTreeMap<String, String>,
-) -> ServiceSpec {
-    ServiceSpec {
-        name,
-        plugin,
-        parameters: Hidden::default(),
-        env,
-        extensions: Vec::new(),
-        standby: false,
-        version: None,
-    }
-}
 
 impl Draft<'_> {
     /// Adds the suggested services that a new application lacks, and gives the release all services of the definition.
@@ -54,7 +36,8 @@ impl Draft<'_> {
             let env = env
                 .iter()
                 .map(|(name, template)| (name.to_string(), template.clone()));
-            let mut service = new_service(name.clone(), plugin.clone(), env.collect());
+            let mut service = ServiceSpec::new(name.clone(), plugin.clone());
+            service.env = env.collect();
             if self.state.supports(Feature::Toolchains) {
                 service.version = *version;
             }
@@ -137,7 +120,7 @@ impl Draft<'_> {
             let service = offer.zip(ServiceName::parse(MEDIA).ok());
             self.wanted
                 .services
-                .extend(service.map(|(plugin, name)| new_service(name, plugin, BTreeMap::new())));
+                .extend(service.map(|(plugin, name)| ServiceSpec::new(name, plugin)));
         }
         if is_shared(&self.wanted.services) {
             paths.retain(|path| !is_media(path));

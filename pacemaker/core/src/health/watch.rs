@@ -46,10 +46,7 @@ impl LogCommand for FailRelease {
         if change.state.watch_of(self.application) != Some(self.watch) {
             return Err(stale("the release has changed since it was measured"));
         }
-        let target = VersionTarget {
-            application: self.application,
-            version: self.watch.baseline,
-        };
+        let target = VersionTarget::new(self.application, self.watch.baseline);
         change.retreat(self.watch.version, target, truncate_message(&self.reason))?;
         if let Some(application) = change.application(self.application) {
             application.watch = None;

@@ -33,10 +33,7 @@ impl Transition<'_> {
         let goal = self
             .initial_goal(&placing, node)
             .ok_or_else(|| stale(format!("node {node} cannot run this instance")))?;
-        let target = VersionTarget {
-            application: id,
-            version: number,
-        };
+        let target = VersionTarget::new(id, number);
         let instance_id = self.add_instance(target, instance_type, node, goal);
         placing.missing = placing.missing.saturating_sub(1);
         self.placing = Some(placing);

@@ -32,6 +32,7 @@ const SPARES_MAX: usize = 2;
 type Rank = (u8, Timestamp, InstanceId);
 
 /// The assigned instances of a type, by kind, each kind sorted by rank.
+#[derive(Default)]
 pub(crate) struct RankedInstances<'a> {
     settled: Vec<&'a Instance>,
     failing: Vec<&'a Instance>,
@@ -52,12 +53,7 @@ impl<'a> RankedInstances<'a> {
     ) -> Self {
         let mut ranked = Self {
             settled: Vec::with_capacity(assigned.len()),
-            failing: Vec::new(),
-            leaving: Vec::new(),
-            lost: Vec::new(),
-            can_move: false,
-            failing_nodes: Vec::new(),
-            is_moving: false,
+            ..Self::default()
         };
         let may_replace = goal == InstanceGoal::Running && !spec.exclusive;
         for instance in assigned {

@@ -321,7 +321,6 @@ mod tests {
 
     use common::application::{PrepareSpec, ServiceSpec};
     use common::id::{ApplicationName, PluginName, ServiceName};
-    use common::secret::Hidden;
 
     use super::*;
 
@@ -351,15 +350,10 @@ mod tests {
             env: BTreeMap::new(),
             is_clean: false,
         });
-        spec.services = vec![ServiceSpec {
-            name: ServiceName::parse("db").unwrap(),
-            plugin: PluginName::parse("example.database").unwrap(),
-            parameters: Hidden::default(),
-            env: BTreeMap::new(),
-            extensions: Vec::new(),
-            standby: false,
-            version: None,
-        }];
+        spec.services = vec![ServiceSpec::new(
+            ServiceName::parse("db").unwrap(),
+            PluginName::parse("example.database").unwrap(),
+        )];
         let full = steps_of_deployment(&spec, true, ProtocolVersion::CURRENT);
         assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));
         assert!(full.ends_with(&[StepName::Retire]) && full.is_sorted());

@@ -47,10 +47,7 @@ impl LogCommand for Rebalance {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let target = VersionTarget {
-            application: CLUSTER,
-            version: VersionNumber::default(),
-        };
+        let target = VersionTarget::new(CLUSTER, VersionNumber::default());
         if let Some((job, _)) = change.state.rebalancing_job() {
             return Ok(Outcome::Job {
                 job,

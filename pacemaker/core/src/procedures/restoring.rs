@@ -59,10 +59,10 @@ impl LogCommand for RestoreData {
         let (id, last_job) = (self.target.application, change.state.counters.job);
         self.check(change.state)?;
         let version = change.state.find_application(id)?.current_or_newest();
-        let target = VersionTarget {
-            application: id,
-            version: version.map(|version| version.number).unwrap_or_default(),
-        };
+        let target = VersionTarget::new(
+            id,
+            version.map(|version| version.number).unwrap_or_default(),
+        );
         let mut work = DataRestore {
             target: self.target.clone(),
             source: self.source.clone(),
@@ -173,13 +173,7 @@ impl Transition<'_> {
         } else {
             self.state.wait_for_orders(application, &service)?;
             let task = BackupTask::MakeFor(BackupReason::Clone);
-            OrderBackup {
-                application,
-                service,
-                task,
-                of: None,
-            }
-            .apply(self)?;
+            OrderBackup::new(application, service, task).apply(self)?;
         }
         work.stage = RestoreStage::BackingUp;
         Ok(())

@@ -84,10 +84,7 @@ impl LogCommand for ReturnToPoint {
             .and_then(|job| change.target_of(job))
             .map(|(_, version)| version)
             .or(version);
-        let target = VersionTarget {
-            application: id,
-            version: version.unwrap_or_default(),
-        };
+        let target = VersionTarget::new(id, version.unwrap_or_default());
         let outcome = change.begin_procedure(
             (JobKind::Restore, &steps),
             target,

@@ -588,6 +588,17 @@ pub struct VersionTarget {
     pub version: VersionNumber,
 }
 
+impl VersionTarget {
+    /// Refers to a version of an application.
+    #[must_use]
+    pub const fn new(application: ApplicationId, version: VersionNumber) -> Self {
+        Self {
+            application,
+            version,
+        }
+    }
+}
+
 /// The last location of a lost directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostDirectory {

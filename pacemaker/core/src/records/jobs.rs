@@ -64,10 +64,7 @@ impl JobRecord {
 impl JobRecord {
     /// The version that it concerns.
     pub(crate) fn target(&self) -> VersionTarget {
-        VersionTarget {
-            application: self.job.application,
-            version: self.job.version_number,
-        }
+        VersionTarget::new(self.job.application, self.job.version_number)
     }
 }
 

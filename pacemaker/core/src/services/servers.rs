@@ -23,7 +23,6 @@ use common::job::{JobKind, StepName};
 use common::manifest::runtime::LATEST;
 use common::manifest::service::{ATTACHED, FILESYSTEM, Server, runs_in_image, server, serverless};
 use common::protocol::Feature;
-use common::secret::Hidden;
 use common::settings::VariableName;
 use common::time::Span;
 use common::toolchain::{Tool, ToolSpec};
@@ -482,14 +481,9 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             crons: Vec::new(),
             rules: common::rules::RulesSpec::default(),
         }],
-        services: vec![ServiceSpec {
-            name: ServiceName::parse(DATA)?,
-            plugin: PluginName::parse(FILESYSTEM)?,
-            parameters: Hidden::default(),
-            env: std::collections::BTreeMap::new(),
-            extensions: Vec::new(),
-            standby: false,
-            version: None,
-        }],
+        services: vec![ServiceSpec::new(
+            ServiceName::parse(DATA)?,
+            PluginName::parse(FILESYSTEM)?,
+        )],
     })
 }

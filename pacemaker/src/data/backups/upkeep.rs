@@ -117,12 +117,8 @@ impl BackupRunner {
         let utc_offset = jiff::Zoned::now().offset().seconds();
         let due = |state: &State| [state.due_backups(now), state.due_nightly(now, utc_offset)];
         for (application, service) in replica.read(due).concat() {
-            let command = Command::OrderBackup(OrderBackup {
-                application,
-                service,
-                task: BackupTask::Make,
-                of: None,
-            });
+            let command =
+                Command::OrderBackup(OrderBackup::new(application, service, BackupTask::Make));
             self.note(command).await;
         }
     }

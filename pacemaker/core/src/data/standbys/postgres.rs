@@ -460,10 +460,7 @@ impl Transition<'_> {
             .filter(|one| old_nodes.contains(&one.node))
             .map(|one| one.id)
             .collect();
-        let target = VersionTarget {
-            application: id,
-            version: version.number,
-        };
+        let target = VersionTarget::new(id, version.number);
         let instance_type = version.quantities.keys().next().cloned();
         for instance in surplus {
             self.expose(instance, Exposure::Out);
