@@ -10,6 +10,7 @@ use common::instance::InstanceGoal;
 use common::isolation::{Confinement, ISOLATED_VARIABLE};
 use common::job::StepName;
 use common::replication::{DIRECT_VARIABLE, SLOT_VARIABLE, STANDBY_SLOT};
+use common::time::Span;
 use common::toolchain::{MAJOR_VARIABLE, OpenTools};
 
 use crate::limits::BUILD_TIMEOUT;
@@ -254,13 +255,34 @@ impl State {
     ) -> Option<AssignedBuild> {
         let release = version.spec.release.as_ref()?;
         let spec = version.release_type()?;
-        let (mut env, secrets) = if release.instance_type.is_some() {
+        let environment = if release.instance_type.is_some() {
             version.environment_of(spec)
         } else {
             let mut env = release.env.clone();
             let secrets = version.add_variables(&mut env, None);
             (env, secrets)
         };
+        let of = TypeRef {
+            application,
+            version,
+            spec,
+        };
+        Some(AssignedBuild {
+            scripts: vec![release.script.clone()],
+            is_release: true,
+            ..self.assigned_command(record, of, environment, release.timeout)?
+        })
+    }
+
+    /// The parts that release commands and one-off commands share: the package, services and files of a type.
+    pub(crate) fn assigned_command(
+        &self,
+        record: &JobRecord,
+        of: TypeRef<'_>,
+        (mut env, secrets): (BTreeMap<String, String>, BTreeSet<String>),
+        timeout: Span,
+    ) -> Option<AssignedBuild> {
+        let (application, version) = (of.application, of.version);
         env.extend(version.commit_variable());
         let mut services = version.service_credentials();
         let confinement = self.confinement(application, version);
@@ -268,29 +290,20 @@ impl State {
             job: record.job.id,
             subject: self.subject(application, version)?,
             source: version.package.clone()?,
-            runtime: Some(spec.runtime.clone()),
-            scripts: vec![release.script.clone()],
+            runtime: Some(of.spec.runtime.clone()),
+            scripts: Vec::new(),
             env,
             secrets,
-            network: self.network_of_command(
-                record.builder?,
-                TypeRef {
-                    application,
-                    version,
-                    spec,
-                },
-                confinement,
-                &mut services,
-            ),
+            network: self.network_of_command(record.builder?, of, confinement, &mut services),
             filters_calls: confinement.system_calls,
             services,
             images: Vec::new(),
             tools: OpenTools::default(),
             apt: Vec::new(),
             home: version.home(),
-            timeout: release.timeout,
+            timeout,
             is_clean: false,
-            is_release: true,
+            is_release: false,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
             keep: application.assigned_keep(version),

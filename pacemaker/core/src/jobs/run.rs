@@ -15,7 +15,6 @@ use common::job::{JobFailure, JobKind, JobState, StepName};
 use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::Span;
-use common::toolchain::OpenTools;
 use serde::{Deserialize, Serialize};
 
 use super::build::{can_build, outcome};
@@ -167,47 +166,22 @@ impl State {
     ) -> Option<AssignedBuild> {
         let run = record.run.as_ref()?;
         let spec: &InstanceTypeSpec = version.instance_type(&run.instance_type)?;
-        let (mut env, secrets) = self.for_command(application, version).environment_of(spec);
-        env.extend(version.commit_variable());
-        let mut services = version.service_credentials();
+        let environment = self.for_command(application, version).environment_of(spec);
+        let of = TypeRef {
+            application,
+            version,
+            spec,
+        };
         let command = run.command.as_ref();
-        let confinement = self.confinement(application, version);
         Some(AssignedBuild {
-            job: record.job.id,
-            subject: self.subject(application, version)?,
-            source: version.package.clone()?,
-            runtime: Some(spec.runtime.clone()),
             scripts: spec.startup.clone(),
-            env,
-            secrets,
-            network: self.network_of_command(
-                record.builder?,
-                TypeRef {
-                    application,
-                    version,
-                    spec,
-                },
-                confinement,
-                &mut services,
-            ),
-            filters_calls: confinement.system_calls,
-            services,
-            images: Vec::new(),
-            tools: OpenTools::default(),
-            apt: Vec::new(),
-            home: version.home(),
-            timeout: LIFETIME,
-            is_release: false,
-            directories: application.directories_of(version),
-            shared_directories: self.shared_directories(application, version),
-            keep: application.assigned_keep(version),
             run: Some(AssignedRun {
                 instance_type: spec.name.clone(),
                 command: command.map(|Sealed(text)| Secret::new(text.clone())),
                 limits: spec.limits,
                 directory: spec.directory.clone(),
             }),
-            is_clean: false,
+            ..self.assigned_command(record, of, environment, LIFETIME)?
         })
     }
 }

@@ -165,12 +165,6 @@ impl Policy {
             .flat_map(|(policy, endpoints)| endpoints.iter().map(|endpoint| (*policy, *endpoint)))
     }
 
-    /// True if a request may be carried out after a point has been made, without an approver.
-    #[must_use]
-    pub const fn makes_points(self) -> bool {
-        matches!(self, Self::Writes | Self::Defines | Self::Compared)
-    }
-
     /// Its name in the OpenAPI document.
     #[must_use]
     pub const fn name(self) -> &'static str {

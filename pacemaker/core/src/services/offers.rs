@@ -154,7 +154,7 @@ impl State {
         workspace: &WorkspaceStub,
         spec: &VersionSpec,
     ) -> Result<(), Rejection> {
-        let application = self.application_of(workspace, spec);
+        let application = self.deployed_to(workspace, &spec.application);
         let mut services = spec.services.iter();
         services.try_for_each(|service| self.check_service(workspace, application, service))
     }
@@ -234,14 +234,6 @@ impl State {
                 service.name
             ),
         ))
-    }
-
-    fn application_of(
-        &self,
-        workspace: &WorkspaceStub,
-        spec: &VersionSpec,
-    ) -> Option<&Application> {
-        self.application_by_name(self.workspace_by_stub(workspace)?.id, &spec.application)
     }
 
     /// True if a service may be on the server of an offer: it is already there, or the offer includes its workspace.

@@ -94,7 +94,9 @@ fn rows_of(world: &World, service: ServiceName) -> Vec<u64> {
 
 #[test]
 fn every_endpoint_that_makes_points_has_an_operation() {
-    let listed = Policy::listed().filter(|(policy, _)| policy.makes_points());
+    let listed = Policy::listed().filter(|(policy, _)| {
+        matches!(policy, Policy::Writes | Policy::Defines | Policy::Compared)
+    });
 
     let covered: BTreeSet<EndpointKey> = COVERAGE
         .iter()
