@@ -97,6 +97,11 @@ impl Refusal {
         )
     }
 
+    /// The refusal of a value that the visitor entered.
+    pub(crate) fn invalid(title: &str, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, title, detail)
+    }
+
     /// The refusal of a change until the visitor has seen its effects.
     pub(crate) fn unconfirmed(comparison: Vec<Difference>) -> Self {
         let Self(problem, _) = Self::new(

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use http::StatusCode;
 use maud::{Markup, Render, html};
 
 use crate::api_calls::{PageResult, Refusal};
@@ -204,11 +203,7 @@ pub(crate) fn table(headings: &[&str], rows: &[Markup], empty: &str) -> Markup {
 
 /// The error for a value that cannot be sent to the API.
 pub(crate) fn invalid(reason: impl Display) -> Refusal {
-    Refusal::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "Nothing was changed.",
-        reason.to_string(),
-    )
+    Refusal::invalid("Nothing was changed.", reason.to_string())
 }
 
 /// Reads a value as it was typed.

@@ -209,7 +209,7 @@ pub(super) fn copy_failed(service: &ServiceName, error: &io::Error) -> Failure {
         }
         _ => {
             let title = "The server of the service failed.";
-            Failure::new(StatusCode::BAD_GATEWAY, "server_unusable", title, detail)
+            Failure::bad_gateway("server_unusable", title, detail)
         }
     }
 }

@@ -11,7 +11,6 @@ use common::api::buckets::{
 use common::api::services::OrderAccepted;
 use common::digest::Digest;
 use common::protocol::Feature;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
@@ -61,8 +60,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
     let matching = match &mut bucket {
         Some(bucket) => {
             let (store, keeps_versions) = verify(bucket, sealer).await.map_err(|error| {
-                Failure::new(
-                    StatusCode::BAD_GATEWAY,
+                Failure::bad_gateway(
                     "server_unusable",
                     "The bucket cannot be used.",
                     format!("{}: {error}.", bucket.url),

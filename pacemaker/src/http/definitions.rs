@@ -16,7 +16,7 @@ use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::settings::VariableName;
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::{Operation, read_manifest};
@@ -39,26 +39,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&SET, set),
         typed(&VALUES, values),
         typed(&ROLL_BACK_CODE, roll_back_code),
-        typed(&STOP, |api, call: Call<ApplicationId>| {
-            set_stopped(
-                api,
-                call.key,
-                SetStopped {
-                    application: call.path,
-                    is_stopped: true,
-                },
-            )
-        }),
-        typed(&START, |api, call: Call<ApplicationId>| {
-            set_stopped(
-                api,
-                call.key,
-                SetStopped {
-                    application: call.path,
-                    is_stopped: false,
-                },
-            )
-        }),
+        typed(&STOP, |api, call| set_stopped(api, call, true)),
+        typed(&START, |api, call| set_stopped(api, call, false)),
         typed(&PUBLISH, publish),
         typed(&UNDELETE, undelete),
         typed(&SET_PREVIEWS, set_previews),
@@ -287,11 +269,16 @@ pub(super) async fn retry(
     }
 }
 
-async fn set_stopped(api: Arc<Api>, key: Key, command: SetStopped) -> ApiResult<JobStarted> {
-    job_started(
-        &api.propose(key.once(Command::SetStopped(command))).await?,
-        Vec::new(),
-    )
+async fn set_stopped(
+    api: Arc<Api>,
+    call: Call<ApplicationId>,
+    is_stopped: bool,
+) -> ApiResult<JobStarted> {
+    let command = Command::SetStopped(SetStopped {
+        application: call.path,
+        is_stopped,
+    });
+    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
 async fn publish(
@@ -382,12 +369,7 @@ pub(super) fn check_scrub(state: &State, caller: &Caller, define: &Define) -> Ap
         .unwrap_or(Scope::Cluster);
     if !caller.has_role(state, UserRole::Operator, scope) {
         let reason = "To give previews a copy of the data, you need the role `operator`.";
-        return Err(Failure::new(
-            StatusCode::FORBIDDEN,
-            "forbidden",
-            "This token does not allow that.",
-            reason,
-        ));
+        return Err(Failure::token_forbids(reason));
     }
     let application = state.deployed_to(&define.workspace, &define.application);
     Ok(application

@@ -14,7 +14,6 @@ use common::plan::PlanItem;
 use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, CommitPackage, Deployed, Outcome};
 use pacemaker_core::deployment::{
@@ -239,14 +238,9 @@ pub(crate) fn may_deploy(
         return Ok(());
     }
     // This does not reveal whether the application exists.
-    Err(Failure::new(
-        StatusCode::FORBIDDEN,
-        "forbidden",
-        "This token does not allow that.",
-        format!(
-            "To deploy `{name}` to workspace `{workspace}`, you need the role `developer` for one of them."
-        ),
-    ))
+    Err(Failure::token_forbids(format!(
+        "To deploy `{name}` to workspace `{workspace}`, you need the role `developer` for one of them."
+    )))
 }
 
 /// The key that signs requests of the application's crons, if this is its first deployment; see

@@ -95,6 +95,21 @@ impl Failure {
         Self::new(StatusCode::NOT_FOUND, code, "Not found.", detail)
     }
 
+    /// The caller is not allowed to do this.
+    pub(crate) fn forbidden(code: &str, title: &str, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, code, title, detail)
+    }
+
+    /// The caller's token lacks a right.
+    pub(crate) fn token_forbids(detail: impl Into<String>) -> Self {
+        Self::forbidden("forbidden", "This token does not allow that.", detail)
+    }
+
+    /// A node or an external server failed.
+    pub(crate) fn bad_gateway(code: &str, title: &str, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_GATEWAY, code, title, detail)
+    }
+
     /// The request does not fit the current state.
     pub(crate) fn conflict(code: &str, title: &str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, code, title, detail)

@@ -49,8 +49,7 @@ async fn references(
 ) -> Response {
     let handler = async {
         if query.service.as_deref() != Some(RECEIVE_PACK) {
-            return Err(Failure::new(
-                StatusCode::FORBIDDEN,
+            return Err(Failure::forbidden(
                 "only_pushes",
                 "This repository only accepts pushes.",
                 "Fetch the source from where it was pushed.",

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use common::api::nodes::JOIN;
 use common::api::{JoinAnswer, JoinRequest, NoQuery};
 use common::node::Role;
-use http::StatusCode;
 use pacemaker_core::command::{Command, JoinNode, Outcome};
 
 use crate::config::token_hash;
@@ -77,8 +76,7 @@ fn is_known(api: &Api, token: &str) -> bool {
 }
 
 fn unknown_token() -> Failure {
-    Failure::new(
-        StatusCode::FORBIDDEN,
+    Failure::forbidden(
         "token_refused",
         "The join token is not accepted.",
         "The join token is not known to this cluster, or it has expired: create another with `pm cluster token`.",

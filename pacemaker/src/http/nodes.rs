@@ -170,8 +170,7 @@ async fn instance_log(
         .await
         .map_err(|error| {
             tracing::debug!(node = node.id.0, error = %error_chain(&error), "could not reach a heart");
-            Failure::new(
-                StatusCode::BAD_GATEWAY,
+            Failure::bad_gateway(
                 "node_unreachable",
                 "The node does not answer.",
                 format!(
@@ -183,8 +182,7 @@ async fn instance_log(
     let status = answer.status();
     if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
         // The heart refuses this pacemaker, not the caller.
-        return Err(Failure::new(
-            StatusCode::BAD_GATEWAY,
+        return Err(Failure::bad_gateway(
             "node_refused",
             "The node refused the pacemaker.",
             format!(

@@ -10,7 +10,6 @@ use common::api::notifications::{
 };
 use common::id::ChannelId;
 use common::rights::UserRole;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{
     AddChannel, Command, RecordDelivery, RemoveChannel, SetHeartbeat, SetMailServer,
@@ -261,8 +260,7 @@ async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>)
 }
 
 fn undelivered(receiver: &str, reason: &str) -> Failure {
-    Failure::new(
-        StatusCode::BAD_GATEWAY,
+    Failure::bad_gateway(
         "channel_unusable",
         "The message was not delivered.",
         format!("{receiver}: {reason}."),

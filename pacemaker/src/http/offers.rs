@@ -7,7 +7,6 @@ use common::api::offers::{CHECK, LIST, Offer as Offered, OfferChecked, OfferView
 use common::id::PluginName;
 use common::manifest::service::{self, FILESYSTEM, PROGRAM};
 use common::shared_directory::SharedStorage;
-use http::StatusCode;
 use pacemaker_core::State;
 use pacemaker_core::command::{ChangeOffer, Command};
 use pacemaker_core::records::services::Offer;
@@ -123,8 +122,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
     };
     let checked = services::check(&call.path, offer, &api.context).await;
     let version = checked.map_err(|error| {
-        Failure::new(
-            StatusCode::BAD_GATEWAY,
+        Failure::bad_gateway(
             "server_unusable",
             "The server cannot be used.",
             format!("{server}: {error}."),

@@ -101,8 +101,7 @@ async fn forward<T: DeserializeOwned>(
 }
 
 fn unreachable(node: &Node, reason: &str) -> Failure {
-    Failure::new(
-        StatusCode::BAD_GATEWAY,
+    Failure::bad_gateway(
         "node_unreachable",
         "The node does not answer.",
         format!("Could not ask node {}: {reason}.", node.id),

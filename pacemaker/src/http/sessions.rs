@@ -236,8 +236,7 @@ async fn with_provider(
     };
     let checked = openid::check(&provider, id_token, access_token, login).await;
     let (user, claims) = checked.map_err(|error| match error {
-        LoginRefusal::Provider(error) => Failure::new(
-            StatusCode::BAD_GATEWAY,
+        LoginRefusal::Provider(error) => Failure::bad_gateway(
             "provider_failed",
             "The login provider failed.",
             format!(

@@ -13,6 +13,7 @@ use host::error_chain;
 use http::StatusCode;
 use node::tls::Tls;
 use pacemaker_client::{Connections, Waker};
+use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_raft::Replica;
@@ -81,11 +82,7 @@ impl OneOffs {
         instance_type: Option<&InstanceTypeName>,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), OneOffError> {
-        let id = Self::number()?;
-        let prepared = self
-            .replica
-            .read(|state| state.one_off(release, instance_type, id, tried));
-        self.complete(prepared)
+        self.complete(|state, id| state.one_off(release, instance_type, id, tried))
     }
 
     /// Prepares an instance for the client of a service.
@@ -95,11 +92,7 @@ impl OneOffs {
         purpose: ClientPurpose,
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), OneOffError> {
-        let id = Self::number()?;
-        let prepared = self
-            .replica
-            .read(|state| state.one_off_client(application, purpose, id, tried));
-        self.complete(prepared)
+        self.complete(|state, id| state.one_off_client(application, purpose, id, tried))
     }
 
     /// Copies a running instance, with the number of a command instead of its own, and returns its node.
@@ -108,17 +101,15 @@ impl OneOffs {
         application: ApplicationId,
         original: InstanceId,
     ) -> Result<(NodeId, AssignedInstance), OneOffError> {
-        let id = Self::number()?;
-        let prepared = self
-            .replica
-            .read(|state| state.one_off_next_to(application, original, id));
-        self.complete(prepared)
+        self.complete(|state, id| state.one_off_next_to(application, original, id))
     }
 
     fn complete(
         &self,
-        prepared: Result<(NodeId, AssignedInstance), Rejection>,
+        prepare: impl FnOnce(&State, InstanceId) -> Result<(NodeId, AssignedInstance), Rejection>,
     ) -> Result<(NodeId, AssignedInstance), OneOffError> {
+        let id = Self::number()?;
+        let prepared = self.replica.read(|state| prepare(state, id));
         let (node, mut assigned) = prepared.map_err(OneOffError::Refused)?;
         self.replica.read(|state| {
             state

@@ -203,11 +203,7 @@ pub(crate) fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
 }
 
 fn invalid_form(reason: String) -> Refusal {
-    Refusal::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "Could not read the form.",
-        reason,
-    )
+    Refusal::invalid("Could not read the form.", reason)
 }
 
 /// The path of the page that contained the form; `/` if the referrer is another site.

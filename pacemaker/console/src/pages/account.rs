@@ -18,9 +18,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::entry::{code_input, is_code_problem, new_session, random_error};
-use super::users::{bad_request, role_label, scope, scopes};
+use super::users::{role_label, scope, scopes};
 use super::{second_factor, ssh_keys};
-use crate::api_calls::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{non_empty, time};
 use crate::page::{FormResponse, Page, Section, confirmation, form, page, redirect};
 use crate::{Console, session};
@@ -183,7 +183,7 @@ struct PasswordForm {
 }
 
 async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<FormResponse> {
-    let unchanged = |reason: &str| bad_request("The password was not changed.", reason);
+    let unchanged = |reason: &str| Refusal::invalid("The password was not changed.", reason);
     let name = visitor.rights().await?.name().parse();
     let name = name.map_err(|error: UserNameError| unchanged(&error.to_string()))?;
     if form.new != form.again {

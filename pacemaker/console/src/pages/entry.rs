@@ -237,8 +237,7 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
             };
             start_session(&visitor, &headers, proof).await
         }
-        Err(error) => Err(Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
+        Err(error) => Err(Refusal::invalid(
             "This is not a valid name.",
             error.to_string(),
         )),
@@ -406,11 +405,7 @@ async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Respo
         };
         start_session(&visitor, &headers, proof).await
     } else {
-        Err(Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "The passwords do not match.",
-            "",
-        ))
+        Err(Refusal::invalid("The passwords do not match.", ""))
     };
     match result {
         Ok(NewSession(token)) => session::begin(&headers, &token, "/"),

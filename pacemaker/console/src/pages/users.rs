@@ -15,7 +15,6 @@ use common::rights::{UserRole, UserRoleError};
 use common::time::Span;
 use common::user::{UserName, UserNameError};
 use common::workspace::Workspace;
-use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -168,16 +167,11 @@ struct RoleForm {
     place: String,
 }
 
-/// The error for a value in a form.
-pub(super) fn bad_request(title: &str, reason: impl Into<String>) -> Refusal {
-    Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, title, reason)
-}
-
 impl RoleForm {
     fn user(&self) -> PageResult<UserName> {
         let name = self.name.trim().parse();
         name.map_err(|error: UserNameError| {
-            bad_request("This is not a valid user name.", error.to_string())
+            Refusal::invalid("This is not a valid user name.", error.to_string())
         })
     }
 
@@ -186,7 +180,7 @@ impl RoleForm {
         match self.role.as_str() {
             "none" => Ok(None),
             name => name.parse().map(Some).map_err(|error: UserRoleError| {
-                bad_request("This is not a role.", error.to_string())
+                Refusal::invalid("This is not a role.", error.to_string())
             }),
         }
     }
@@ -194,7 +188,7 @@ impl RoleForm {
 
 /// Parses a value from [`scopes`].
 pub(super) fn scope(value: &str) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
-    let invalid = || bad_request("This scope does not exist.", "Choose one from the list.");
+    let invalid = || Refusal::invalid("This scope does not exist.", "Choose one from the list.");
     match value.split_once(':') {
         None if value.is_empty() => Ok((None, None)),
         Some(("w", stub)) => Ok((
@@ -210,7 +204,7 @@ async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResp
     let name = form.user()?;
     let (workspace, application) = scope(&form.place)?;
     let role = form.role()?.ok_or_else(|| {
-        bad_request(
+        Refusal::invalid(
             "An invitation needs a role.",
             "Choose a role. To remove one, use the button “Change role only”.",
         )

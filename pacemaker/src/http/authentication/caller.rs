@@ -83,8 +83,7 @@ impl Caller {
                     node = node.0,
                     "refused a node that speaks for another one"
                 );
-                Err(Failure::new(
-                    StatusCode::FORBIDDEN,
+                Err(Failure::forbidden(
                     "not_this_node",
                     "A node can only speak for itself.",
                     format!(
@@ -100,8 +99,7 @@ impl Caller {
     /// The refusal of a caller without the right.
     pub(crate) fn forbidden(&self) -> Failure {
         match self {
-            Self::Node(identity) => Failure::new(
-                StatusCode::FORBIDDEN,
+            Self::Node(identity) => Failure::forbidden(
                 "forbidden",
                 "This node is not allowed to do that.",
                 format!(
@@ -152,8 +150,7 @@ pub(crate) fn removed(state: &State, node: NodeId) -> Failure {
             lost.join(", ")
         )
     };
-    Failure::new(
-        StatusCode::FORBIDDEN,
+    Failure::forbidden(
         "node_removed",
         "The node was removed from the cluster.",
         format!("Node {node} was removed. {advice}"),

@@ -8,7 +8,6 @@ use common::id::TokenId;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
-use http::StatusCode;
 use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::records::users::{Author, Scope};
@@ -89,12 +88,9 @@ impl User {
             }
             None => format!("the token `{name}` has {roles}"),
         };
-        Failure::new(
-            StatusCode::FORBIDDEN,
-            "forbidden",
-            "This token does not allow that.",
-            format!("This needs the role `{role}`{wanted}, but {subject}."),
-        )
+        Failure::token_forbids(format!(
+            "This needs the role `{role}`{wanted}, but {subject}."
+        ))
     }
 }
 

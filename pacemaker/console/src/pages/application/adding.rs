@@ -6,7 +6,6 @@ use common::api::{ApplicationFilter, NoQuery, offers};
 use common::id::{ApplicationId, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, KINDS};
 use common::rights::UserRole;
-use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -81,11 +80,7 @@ pub(super) struct SharedService {
 }
 
 fn bad_request(reason: impl Into<String>) -> Refusal {
-    Refusal::new(
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "Could not add the service.",
-        reason,
-    )
+    Refusal::invalid("Could not add the service.", reason)
 }
 
 fn service(name: &str) -> PageResult<ServiceName> {

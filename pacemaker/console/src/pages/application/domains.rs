@@ -8,7 +8,6 @@ use axum::response::Redirect;
 use common::api::NoQuery;
 use common::api::domains::{ADD, AddDomain, CHECK, DomainSource, DomainView, LIST, REMOVE};
 use common::id::{ApplicationId, HostPattern};
-use http::StatusCode;
 use maud::{Markup, html};
 use node::hostname;
 use node::tls::wall_clock;
@@ -106,8 +105,7 @@ struct DomainForm {
 impl DomainForm {
     fn pattern(&self) -> PageResult<HostPattern> {
         hostname::read(&self.domain).ok_or_else(|| {
-            Refusal::new(
-                StatusCode::UNPROCESSABLE_ENTITY,
+            Refusal::invalid(
                 "This is not a hostname.",
                 format!(
                     "`{}` is not a hostname like example.com or *.example.com.",

@@ -13,12 +13,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{ApplicationPage, previews};
-use crate::api_calls::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 use crate::pages::entry::random_error;
 use crate::pages::new_application::repository::reason;
-use crate::pages::users::bad_request;
 use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -175,8 +174,9 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     let name = ApplicationName::parse(&app.view.name);
     let request = ConnectRepository {
         workspace: app.view.workspace.clone(),
-        application: name
-            .map_err(|error| bad_request("Could not replace the secret.", error.to_string()))?,
+        application: name.map_err(|error| {
+            Refusal::invalid("Could not replace the secret.", error.to_string())
+        })?,
         url: repository.url,
         branch: repository.branch,
         has_previews: repository.has_previews,

@@ -3,7 +3,6 @@
 use common::api::VersionView;
 use common::api::runs::{START, StartRun};
 use common::id::{ApplicationId, InstanceTypeName};
-use http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -36,13 +35,8 @@ pub(super) async fn start(
     id: ApplicationId,
     form: Command,
 ) -> PageResult<FormResponse> {
-    let command = common::launch::words(&form.command).map_err(|error| {
-        Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "Could not run the command.",
-            error.to_string(),
-        )
-    })?;
+    let command = common::launch::words(&form.command)
+        .map_err(|error| Refusal::invalid("Could not run the command.", error.to_string()))?;
     let request = StartRun {
         command,
         instance_type: Some(form.instance_type),
