@@ -81,6 +81,18 @@ pub struct JobFilter {
     pub data: Option<bool>,
 }
 
+impl JobFilter {
+    /// Selects the newest jobs of an application.
+    #[must_use]
+    pub fn newest(application: ApplicationId, limit: u64) -> Self {
+        Self {
+            application: Some(application),
+            limit: Some(limit),
+            ..Self::default()
+        }
+    }
+}
+
 /// The part of a job's log to read.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct JobLogQuery {

@@ -96,6 +96,17 @@ impl Window {
         let interval = self.step.checked_div(MINUTE).unwrap_or(1);
         Span::seconds(interval.clamp(1, MINUTE))
     }
+
+    /// The `last` seconds in steps of `step` seconds, adjusted as in [`of`](Self::of).
+    #[must_use]
+    pub fn recent(last: u64, step: u64, now: Timestamp) -> Self {
+        let query = StatisticsQuery {
+            last: Some(last),
+            step: Some(step),
+            ..StatisticsQuery::default()
+        };
+        Self::of(&query, now)
+    }
 }
 
 impl Question {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::statistics::{NodeSeries, SeriesGrouping, StatisticsQuery};
+use common::api::statistics::{NodeSeries, SeriesGrouping};
 use common::id::{ApplicationId, InstanceTypeName};
 use common::node::{Node, NodeState};
 use common::statistics::{PeriodMetrics, Subject, Window};
@@ -104,14 +104,9 @@ impl Duty for Autoscaling {
 
 impl Autoscaling {
     async fn measure(&self, by: Option<SeriesGrouping>, nodes: &[Node]) -> Arc<MergedStatistics> {
-        let seconds = Some(WINDOW.duration().as_secs());
-        let query = StatisticsQuery {
-            last: seconds,
-            step: seconds,
-            ..StatisticsQuery::default()
-        };
+        let seconds = WINDOW.duration().as_secs();
         let subjects = Subjects {
-            window: Window::of(&query, wall_clock()),
+            window: Window::recent(seconds, seconds, wall_clock()),
             by,
             application: None,
         };

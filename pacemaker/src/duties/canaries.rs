@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::statistics::{SeriesGrouping, StatisticsQuery};
+use common::api::statistics::SeriesGrouping;
 use common::id::ApplicationId;
 use common::node::NodeState;
 use common::statistics::{PeriodMetrics, Subject, Window};
@@ -71,13 +71,8 @@ impl Canaries {
             .as_secs()
             .checked_sub(STATISTICS_LAG)
             .filter(|seconds| *seconds > 0)?;
-        let query = StatisticsQuery {
-            last: Some(seconds),
-            step: Some(1),
-            ..StatisticsQuery::default()
-        };
         let subjects = Subjects {
-            window: Window::of(&query, wall_clock()),
+            window: Window::recent(seconds, 1, wall_clock()),
             by: Some(SeriesGrouping::Version),
             application: Some(application),
         };

@@ -104,11 +104,7 @@ async fn failed_deployments(visitor: &Visitor, views: &[ApplicationView]) -> Vec
     let mut requests = Vec::new();
     for (_, view) in suspects.into_iter().take(FAILURES_SEARCHED) {
         requests.push(async move {
-            let filter = JobFilter {
-                application: Some(view.id),
-                limit: Some(1),
-                ..JobFilter::default()
-            };
+            let filter = JobFilter::newest(view.id, 1);
             let jobs = visitor.get(&jobs::LIST, (), &filter).await.ok()?;
             failed_deployment(view, &jobs).map(|_| view.id)
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::api::statistics::{SeriesGrouping, StatisticsQuery};
+use common::api::statistics::SeriesGrouping;
 use common::id::ApplicationId;
 use common::protocol::Feature;
 use common::statistics::{PeriodMetrics, Window};
@@ -31,13 +31,8 @@ const STEP: u64 = 5;
 const WARM_UP: Span = Span::seconds(10);
 
 fn subjects(last: u64, by: SeriesGrouping, application: Option<ApplicationId>) -> Subjects {
-    let query = StatisticsQuery {
-        last: Some(last),
-        step: Some(STEP),
-        ..StatisticsQuery::default()
-    };
     Subjects {
-        window: Window::of(&query, wall_clock()),
+        window: Window::recent(last, STEP, wall_clock()),
         by: Some(by),
         application,
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::api::statistics::{SeriesGrouping, StatisticsQuery};
+use common::api::statistics::SeriesGrouping;
 use common::id::ApplicationId;
 use common::statistics::Window;
 use common::time::Span;
@@ -222,13 +222,7 @@ impl Sources {
         (last, step): (u64, u64),
         by: Option<SeriesGrouping>,
     ) -> (Arc<MergedStatistics>, Window) {
-        let query = StatisticsQuery {
-            application: None,
-            last: Some(last),
-            step: Some(step),
-            by,
-        };
-        let window = Window::of(&query, wall_clock());
+        let window = Window::recent(last, step, wall_clock());
         let subjects = Subjects {
             window,
             by,

@@ -38,11 +38,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let filter = JobFilter {
-        application: Some(id),
-        limit: Some(JOBS_SHOWN),
-        ..JobFilter::default()
-    };
+    let filter = JobFilter::newest(id, JOBS_SHOWN);
     let (app, jobs) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&jobs::LIST, (), &filter)

@@ -98,11 +98,7 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
 /// The result or the failure; empty while the job runs.
 async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Markup {
     let job = &view.job;
-    let filter = JobFilter {
-        application: Some(job.application),
-        limit: Some(1),
-        ..JobFilter::default()
-    };
+    let filter = JobFilter::newest(job.application, 1);
     let newest = visitor
         .get(&jobs::LIST, (), &filter)
         .await

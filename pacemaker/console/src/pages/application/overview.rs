@@ -94,11 +94,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         by: Some(SeriesGrouping::Instance),
         ..statistics
     };
-    let filter = JobFilter {
-        application: Some(id),
-        limit: Some(EVENTS_SHOWN.into()),
-        ..JobFilter::default()
-    };
+    let filter = JobFilter::newest(id, EVENTS_SHOWN.into());
     let (jobs, statistics, instances) = tokio::join!(
         visitor.get(&jobs::LIST, (), &filter),
         visitor.best_effort(visitor.get(&APPLICATIONS, (), &statistics)),

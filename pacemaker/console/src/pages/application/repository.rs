@@ -45,11 +45,7 @@ async fn deployment(
     after: Option<VersionNumber>,
 ) -> Option<JobId> {
     let after = after?;
-    let filter = JobFilter {
-        application: Some(id),
-        limit: Some(1),
-        ..JobFilter::default()
-    };
+    let filter = JobFilter::newest(id, 1);
     let job = visitor.get(&jobs::LIST, (), &filter).await.ok()?.pop()?;
     (job.version_number > after).then_some(job.id)
 }

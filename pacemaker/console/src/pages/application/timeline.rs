@@ -56,10 +56,8 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
         ..RunFilter::default()
     };
     let with_commands = JobFilter {
-        application: Some(id),
-        limit: Some(RUNS_SEARCHED),
         runs: Some(true),
-        ..JobFilter::default()
+        ..JobFilter::newest(id, RUNS_SEARCHED)
     };
     let (all_jobs, changes, runs) = tokio::join!(
         visitor.get(&common::api::jobs::LIST, (), &with_commands),
