@@ -32,6 +32,7 @@ use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Keeps paths in addition to those of the manifest, or stops that.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepPaths {
     /// The application.
@@ -41,13 +42,11 @@ pub struct KeepPaths {
     /// True if later deployments no longer keep them.
     pub remove: bool,
     /// The node on which files were written to the paths. It stores them, unless the application has files elsewhere.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// Unused paths of the current version, which its new release no longer keeps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub instead_of: Vec<KeptPath>,
     /// The instance whose version of a file is used if several have written it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<InstanceId>,
 }
 

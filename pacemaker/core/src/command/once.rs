@@ -14,6 +14,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 /// A command with the key under which a client may repeat it (`Idempotency-Key`).
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Once {
     /// At most 128 characters.
@@ -23,13 +24,10 @@ pub struct Once {
     /// The proposer's digest of the command's content, from
     /// [`Feature::Fingerprints`] on. Programs of different versions may
     /// serialize the same command differently.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<Digest>,
     /// The author, from the same protocol version on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Author>,
     /// The story of the job that the command begins.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<JobStory>>,
 }
 

@@ -20,6 +20,7 @@ use crate::records::settings::Sealed;
 pub const POINT_AUTHOR: &str = "pm protect";
 
 /// The backups of a service.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {
     /// The number of the last backup.
@@ -27,16 +28,13 @@ pub struct Backups {
     /// All backups, oldest first.
     pub kept: Vec<Backup>,
     /// The schedule that a user has set, instead of the nightly backups.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<BackupPlan>,
     /// True if a user has turned scheduled backups off, including the nightly ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_off: bool,
     /// The last test restore.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<TestRestore>,
     /// The last full test restore that succeeded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proven: Option<TestRestore>,
     /// The archived log of a managed PostgreSQL server.
     #[serde(default, skip_serializing_if = "Archive::is_blank")]
@@ -44,13 +42,10 @@ pub struct Backups {
     /// The number of the last order.
     pub orders: u64,
     /// The present order, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wanted: Option<BackupOrder>,
     /// The outcome of the last order.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<EndedOrder>,
     /// When and why the last backup failed, until one succeeds. Restores and moves replace `ended`, but not this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<(Timestamp, String)>,
     /// Data next to the live data that must be deleted, by the orders that put it there.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -59,7 +54,6 @@ pub struct Backups {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_protected: bool,
     /// The last time that a restore or an upgrade replaced the live data. No new point may use an earlier backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_at: Option<Timestamp>,
     /// True if the leader has found that the server lacks the database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -67,6 +61,7 @@ pub struct Backups {
 }
 
 /// The data of a service at some time.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     /// The number that users see.
@@ -79,28 +74,20 @@ pub struct Backup {
     #[serde(default)]
     pub place: BackupLocation,
     /// Who requested it. None if a schedule did.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// The size of the service's data when the backup was made, if known. A restore needs as much space.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_size: Option<u64>,
     /// When it is deleted, if it is replaced data, a copy, or has an `occasion`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// Why it was made, if it is only kept for a week.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub occasion: Option<BackupReason>,
     /// Its name, if it is a restored copy next to the live data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<ServiceName>,
     /// The time and consistency of its data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reading: Option<Box<BackupReadInfo>>,
     /// The set that it belongs to.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set: Option<BackupSet>,
     /// The former primary on which it stayed at a takeover, until that machine is back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_on: Option<NodeId>,
 }
 

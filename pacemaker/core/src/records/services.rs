@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::records::settings::Sealed;
 
 /// A server, and the account that creates services there.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
     /// The plugin that provides it.
@@ -22,10 +23,8 @@ pub struct Offer {
     /// Its password.
     pub password: Sealed,
     /// The storage for directories. Such an offer has no server.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<SharedStorage>,
     /// The maximum of simultaneous connections of each application.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u32>,
     /// The workspaces whose applications may use it. Empty means all.
     pub workspaces: BTreeSet<WorkspaceStub>,

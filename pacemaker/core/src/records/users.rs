@@ -187,6 +187,7 @@ pub struct Author {
 }
 
 /// An entry in the audit log.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// The log index of the change.
@@ -198,16 +199,13 @@ pub struct Change {
     /// The part of the cluster that it concerns.
     pub place: Scope,
     /// The workspace of that part.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within: Option<WorkspaceId>,
     /// True if only administrators may see it, because it is about access.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_private: bool,
     /// The name of its workspace, which may have been deleted since.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workspace: Option<WorkspaceStub>,
     /// The name of its application.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<String>,
     /// What was done, in words.
     pub text: String,

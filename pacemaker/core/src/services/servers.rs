@@ -92,6 +92,7 @@ pub enum ServerState {
 }
 
 /// Creates a managed server for a service that needs one.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MakeServer {
     /// The application that owns the service.
@@ -103,10 +104,8 @@ pub struct MakeServer {
     /// The password of the account that creates other accounts.
     pub password: Sealed,
     /// Its image, if it runs from one. It is in the log, so that every pacemaker derives the same release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<Box<ImageSpec>>,
     /// Its toolchain, if it does not run the node's program.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tool: Option<Box<ToolSpec>>,
 }
 

@@ -18,6 +18,7 @@ use crate::text::truncate_message;
 use crate::transition::Transition;
 
 /// Records the outcome of an order.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordBackup {
     /// The application that owns the service.
@@ -29,10 +30,8 @@ pub struct RecordBackup {
     /// The content and location of a new backup, or the reason for a failure.
     pub outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
     /// The size of the service's data at that time, if known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_size: Option<u64>,
     /// The time and consistency of a new backup's data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reading: Option<BackupReadInfo>,
 }
 

@@ -187,28 +187,19 @@ impl BackupOrder {
 }
 
 /// An order in the form that all releases store.
+#[serde_with::skip_serializing_none]
 #[derive(Default, Serialize, Deserialize)]
 struct StoredOrder {
     order: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     restore: Option<Backup>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     import: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     moves: Option<Move>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     adopts: Option<UnknownObject>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     occasion: Option<BackupReason>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     copy: Option<ServiceName>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     by: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     set: Option<BackupSet>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     stage: Option<OrderStage>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     server_order: Option<u64>,
 }
 
