@@ -200,8 +200,7 @@ pub(crate) fn cron_specs<'a>(
     application: &'a Application,
     version: &'a Version,
 ) -> impl Iterator<Item = (CronKey, &'a CronSpec)> {
-    let types = version.types();
-    let declared = types.flat_map(|instance_type| {
+    let declared = version.types().flat_map(|instance_type| {
         instance_type.crons.iter().map(|spec| {
             let key = CronKey {
                 instance_type: instance_type.name.clone(),

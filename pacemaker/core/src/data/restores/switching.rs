@@ -171,8 +171,7 @@ impl Transition<'_> {
         };
         let is_done = state.is_missing_data(application)
             || application.current_version().is_none_or(|version| {
-                let mut types = version.types();
-                types.all(|spec| {
+                version.types().all(|spec| {
                     let is_starting = version.goal == VersionGoal::Running
                         && version.quantity(&spec.name) > 0
                         && state.has_feasible_node(spec, &[])

@@ -364,7 +364,7 @@ impl Transition<'_> {
             .application(id)
             .and_then(Application::directory_backups)
         {
-            let failure = failure.map(|reason| truncate_message(reason));
+            let failure = failure.map(truncate_message);
             orders.ended = Some(EndedOrder {
                 order: orders.orders,
                 at,
