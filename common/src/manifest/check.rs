@@ -72,7 +72,7 @@ impl Checker<'_> {
             Shape::Text(rule) => self.text(located, rule),
             Shape::OptionalText(_) if located.node.is_null() => {}
             Shape::OptionalText(rule) => self.text(located, rule),
-            Shape::Whole { min, max } => self.integer(located, *min, *max),
+            Shape::Whole(range) => self.integer(located, *range.start(), *range.end()),
             Shape::Boolean => {
                 if located.node.scalar().and_then(Scalar::boolean).is_none() {
                     self.unexpected(located, "true or false");

@@ -70,10 +70,7 @@ static MANIFEST: Table = Table {
     keys: &[Key::required(
         "format",
         "The version of this format: 1.",
-        Shape::Whole {
-            min: FORMAT,
-            max: FORMAT,
-        },
+        Shape::Whole(FORMAT..=FORMAT),
     )],
 };
 
@@ -164,11 +161,10 @@ static APPLICATION: Table = Table {
     ],
 };
 
-static KEEP: List = List {
-    of: Shape::Text(&rule::KEPT_PATH),
-    min: 0,
-    max: crate::application::keep::PATHS_MAX,
-};
+static KEEP: List = List::new(
+    Shape::Text(&rule::KEPT_PATH),
+    0..=crate::application::keep::PATHS_MAX,
+);
 
 static PREPARE: Table = Table {
     keys: &[
@@ -185,11 +181,7 @@ static PREPARE: Table = Table {
     ],
 };
 
-static PREPARE_SCRIPTS: List = List {
-    of: Shape::Plugin(&plugins::SCRIPT),
-    min: 0,
-    max: SCRIPTS_MAX,
-};
+static PREPARE_SCRIPTS: List = List::new(Shape::Plugin(&plugins::SCRIPT), 0..=SCRIPTS_MAX);
 
 static LOGS: Table = Table {
     keys: &[
@@ -228,17 +220,9 @@ static RELEASE: Table = Table {
 };
 
 /// The lines of a script.
-pub(super) static COMMANDS: List = List {
-    of: Shape::Text(&rule::COMMAND),
-    min: 1,
-    max: COMMANDS_MAX,
-};
+pub(super) static COMMANDS: List = List::new(Shape::Text(&rule::COMMAND), 1..=COMMANDS_MAX);
 
-static INSTANCES: List = List {
-    of: Shape::Map(&INSTANCE),
-    min: 0,
-    max: INSTANCE_TYPES_MAX,
-};
+static INSTANCES: List = List::new(Shape::Map(&INSTANCE), 0..=INSTANCE_TYPES_MAX);
 
 static INSTANCE: Table = Table {
     keys: &[
@@ -250,10 +234,7 @@ static INSTANCE: Table = Table {
         Key::optional(
             "quantity",
             "How many instances to run; 1 by default.",
-            Shape::Whole {
-                min: 0,
-                max: QUANTITY_MAX,
-            },
+            Shape::Whole(0..=QUANTITY_MAX),
         ),
         Key::optional(
             "scale",
@@ -303,10 +284,7 @@ static INSTANCE: Table = Table {
         Key::optional(
             "port",
             "The port on which the program listens. The instance gets its own network.",
-            Shape::Whole {
-                min: 1,
-                max: 65_535,
-            },
+            Shape::Whole(1..=65_535),
         ),
         Key::optional(
             "public",
@@ -412,11 +390,7 @@ static INSTANCE: Table = Table {
     ],
 };
 
-static HOSTNAMES: List = List {
-    of: Shape::Text(&rule::HOSTNAME),
-    min: 0,
-    max: HOSTNAMES_MAX,
-};
+static HOSTNAMES: List = List::new(Shape::Text(&rule::HOSTNAME), 0..=HOSTNAMES_MAX);
 
 static HEALTH: Table = Table {
     keys: &[
@@ -438,12 +412,12 @@ static HEALTH: Table = Table {
         Key::optional(
             "unhealthy_after",
             "How many probes must fail in a row before the instance gets no more requests; 3 by default.",
-            Shape::Whole { min: 1, max: 1000 },
+            Shape::Whole(1..=1000),
         ),
         Key::optional(
             "restart_after",
             "How many probes must fail in a row before the instance is restarted; 0 (never) by default.",
-            Shape::Whole { min: 0, max: 1000 },
+            Shape::Whole(0..=1000),
         ),
     ],
 };
@@ -514,10 +488,7 @@ static LIMITS: Table = Table {
         Key::optional(
             "pids",
             "The number of processes and threads.",
-            Shape::Whole {
-                min: 1,
-                max: quantity::PIDS_MAX as u64,
-            },
+            Shape::Whole(1..=quantity::PIDS_MAX as u64),
         ),
         Key::optional(
             "disk",
@@ -537,30 +508,16 @@ static LIMITS: Table = Table {
         Key::optional(
             "concurrent",
             "The requests in progress at each router, for all instances together.",
-            Shape::Whole {
-                min: 1,
-                max: routing::CONCURRENT_MAX,
-            },
+            Shape::Whole(1..=routing::CONCURRENT_MAX),
         ),
         Key::optional(
             "queue",
             "The requests that may wait at each router because of `concurrent`; 100 by default.",
-            Shape::Whole {
-                min: 0,
-                max: routing::QUEUE_MAX,
-            },
+            Shape::Whole(0..=routing::QUEUE_MAX),
         ),
     ],
 };
 
-static CRONS: List = List {
-    of: Shape::Map(&crons::CRON),
-    min: 0,
-    max: CRONS_MAX,
-};
+static CRONS: List = List::new(Shape::Map(&crons::CRON), 0..=CRONS_MAX);
 
-static SERVICES: List = List {
-    of: Shape::Plugin(&plugins::SERVICE),
-    min: 0,
-    max: SERVICES_MAX,
-};
+static SERVICES: List = List::new(Shape::Plugin(&plugins::SERVICE), 0..=SERVICES_MAX);

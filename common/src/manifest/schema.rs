@@ -69,8 +69,8 @@ fn shape(shape: &Shape) -> Map<String, Value> {
         Shape::Free | Shape::Parameters => object(json!({"type": "object"})),
         Shape::Text(rule) => text(rule, &[]),
         Shape::OptionalText(rule) => text(rule, &["null"]),
-        Shape::Whole { min, max } => object(json!({
-            "type": "integer", "minimum": min, "maximum": max,
+        Shape::Whole(range) => object(json!({
+            "type": "integer", "minimum": range.start(), "maximum": range.end(),
         })),
         Shape::Boolean => object(json!({"type": "boolean"})),
         Shape::Word(words) => object(json!({"enum": words})),

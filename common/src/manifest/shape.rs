@@ -3,6 +3,8 @@
 //! The tables in [`format`](super::format) consist of them. The checks and the JSON Schema both use these tables, so
 //! they always agree about keys.
 
+use std::ops::RangeInclusive;
+
 use super::rule::Rule;
 
 /// A mapping with known keys.
@@ -90,7 +92,7 @@ pub(super) enum Shape {
     /// Text that follows a rule, or null.
     OptionalText(&'static Rule),
     /// A whole number.
-    Whole { min: u64, max: u64 },
+    Whole(RangeInclusive<u64>),
     /// True or false.
     Boolean,
     /// One of several words.
@@ -117,6 +119,13 @@ pub(super) struct List {
     pub(super) of: Shape,
     pub(super) min: usize,
     pub(super) max: usize,
+}
+
+impl List {
+    pub(super) const fn new(of: Shape, lengths: RangeInclusive<usize>) -> Self {
+        let (min, max) = (*lengths.start(), *lengths.end());
+        Self { of, min, max }
+    }
 }
 
 /// The part of a manifest where a plugin is named.

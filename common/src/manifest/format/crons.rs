@@ -60,7 +60,7 @@ pub(in super::super) static CRON: Table = Table {
         Key::optional(
             "retries",
             "How many times a failed run is retried; 0 by default.",
-            Shape::Whole { min: 0, max: 10 },
+            Shape::Whole(0..=10),
         ),
     ],
 };

@@ -7,29 +7,16 @@ use super::super::shape::{Key, Shape, Table};
 use crate::application::SLEEP_MIN;
 
 /// The load of one instance: more than any program manages.
-const LOAD: Shape = Shape::Whole {
-    min: 1,
-    max: 1_000_000,
-};
+const LOAD: Shape = Shape::Whole(1..=1_000_000);
 
 pub(super) static SCALE: Table = Table {
     keys: &[
         Key::optional(
             "min",
             "The fewest instances; 1 by default.",
-            Shape::Whole {
-                min: 0,
-                max: QUANTITY_MAX,
-            },
+            Shape::Whole(0..=QUANTITY_MAX),
         ),
-        Key::required(
-            "max",
-            "The most instances.",
-            Shape::Whole {
-                min: 1,
-                max: QUANTITY_MAX,
-            },
-        ),
+        Key::required("max", "The most instances.", Shape::Whole(1..=QUANTITY_MAX)),
         Key::optional(
             "requests",
             "The requests per second for one instance.",

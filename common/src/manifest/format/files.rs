@@ -24,11 +24,7 @@ pub(super) static TEMPLATES: Pairs = Pairs {
     value: &rule::VARIABLE,
 };
 
-pub(super) static DOWNLOADS: List = List {
-    of: Shape::Map(&DOWNLOAD),
-    min: 0,
-    max: DOWNLOADS_MAX,
-};
+pub(super) static DOWNLOADS: List = List::new(Shape::Map(&DOWNLOAD), 0..=DOWNLOADS_MAX);
 
 static DOWNLOAD: Table = Table {
     keys: &[

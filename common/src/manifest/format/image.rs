@@ -172,7 +172,7 @@ static HEALTHCHECK: Table = Table {
         Key::optional(
             "retries",
             "How many checks must fail in a row; 3 by default.",
-            Shape::Whole { min: 1, max: 1000 },
+            Shape::Whole(1..=1000),
         ),
     ],
 };
@@ -197,41 +197,17 @@ static CONTENTS: Pairs = Pairs {
     value: &rule::VARIABLE,
 };
 
-static VOLUMES: List = List {
-    of: Shape::Text(&VOLUME),
-    min: 0,
-    max: VOLUMES_MAX,
-};
-static PATHS: List = List {
-    of: Shape::Text(&PATH),
-    min: 0,
-    max: VOLUMES_MAX,
-};
-static FILES: List = List {
-    of: Shape::Text(&FILE),
-    min: 0,
-    max: VOLUMES_MAX,
-};
-pub(super) static APT: List = List {
-    of: Shape::Text(&PACKAGE),
-    min: 0,
-    max: APT_MAX,
-};
-pub(super) static ALIASES: List = List {
-    of: Shape::Text(&rule::SERVICE_NAME),
-    min: 0,
-    max: ALIASES_MAX,
-};
-pub(super) static ALLOW_FROM: List = List {
-    of: Shape::Text(&rule::APPLICATION_NAME),
-    min: 0,
-    max: CALLERS_MAX,
-};
-pub(super) static AFTER: List = List {
-    of: Shape::Text(&rule::INSTANCE_TYPE_NAME),
-    min: 0,
-    max: INSTANCE_TYPES_MAX,
-};
+static VOLUMES: List = List::new(Shape::Text(&VOLUME), 0..=VOLUMES_MAX);
+static PATHS: List = List::new(Shape::Text(&PATH), 0..=VOLUMES_MAX);
+static FILES: List = List::new(Shape::Text(&FILE), 0..=VOLUMES_MAX);
+pub(super) static APT: List = List::new(Shape::Text(&PACKAGE), 0..=APT_MAX);
+pub(super) static ALIASES: List = List::new(Shape::Text(&rule::SERVICE_NAME), 0..=ALIASES_MAX);
+pub(super) static ALLOW_FROM: List =
+    List::new(Shape::Text(&rule::APPLICATION_NAME), 0..=CALLERS_MAX);
+pub(super) static AFTER: List = List::new(
+    Shape::Text(&rule::INSTANCE_TYPE_NAME),
+    0..=INSTANCE_TYPES_MAX,
+);
 
 static REFERENCE: Rule = Rule {
     expected: "the name of an image, such as nginx:1 or ghcr.io/acme/shop:v2",

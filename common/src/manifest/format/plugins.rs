@@ -140,11 +140,7 @@ static SERVICE_TABLE: Table = Table {
     ],
 };
 
-static EXTENSION_NAMES: List = List {
-    of: Shape::Word(EXTENSIONS),
-    min: 0,
-    max: EXTENSIONS.len(),
-};
+static EXTENSION_NAMES: List = List::new(Shape::Word(EXTENSIONS), 0..=EXTENSIONS.len());
 
 static SCRIPT_PARAMETERS: Table = Table {
     keys: &[Key::required(
@@ -177,11 +173,7 @@ static DIRECTORIES_PARAMETERS: Table = Table {
     )],
 };
 
-static DIRECTORIES: List = List {
-    of: Shape::Text(&rule::DOCUMENT_ROOT),
-    min: 1,
-    max: COMMANDS.max,
-};
+static DIRECTORIES: List = List::new(Shape::Text(&rule::DOCUMENT_ROOT), 1..=COMMANDS.max);
 
 static PLACEMENT_PARAMETERS: Table = Table {
     keys: &[

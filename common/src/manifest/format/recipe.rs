@@ -59,11 +59,7 @@ pub(super) static RECIPE: Table = Table {
     ],
 };
 
-static QUESTIONS: List = List {
-    of: Shape::Map(&QUESTION),
-    min: 0,
-    max: QUESTIONS_MAX,
-};
+static QUESTIONS: List = List::new(Shape::Map(&QUESTION), 0..=QUESTIONS_MAX);
 
 static QUESTION: Table = Table {
     keys: &[

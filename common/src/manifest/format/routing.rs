@@ -19,11 +19,7 @@ pub(super) const CONCURRENT_MAX: u64 = 100_000;
 /// A longer queue would take too many of the router's connections from other applications.
 pub(super) const QUEUE_MAX: u64 = 1000;
 
-pub(super) static ROUTES: List = List {
-    of: Shape::Map(&ROUTE),
-    min: 0,
-    max: ROUTES_MAX,
-};
+pub(super) static ROUTES: List = List::new(Shape::Map(&ROUTE), 0..=ROUTES_MAX);
 
 static ROUTE: Table = Table {
     keys: &[
@@ -64,17 +60,10 @@ static PREFIX: Rule = Rule {
     pattern: Some("^(/[-A-Za-z0-9._~@]+)+/*$"),
 };
 
-pub(super) static APPLICATIONS: List = List {
-    of: Shape::Text(&rule::APPLICATION_NAME),
-    min: 0,
-    max: ROUTES_MAX,
-};
+pub(super) static APPLICATIONS: List =
+    List::new(Shape::Text(&rule::APPLICATION_NAME), 0..=ROUTES_MAX);
 
-pub(super) static REDIRECTS: List = List {
-    of: Shape::Text(&REDIRECT_LINES),
-    min: 0,
-    max: REDIRECTS_MAX,
-};
+pub(super) static REDIRECTS: List = List::new(Shape::Text(&REDIRECT_LINES), 0..=REDIRECTS_MAX);
 
 static REDIRECT_LINES: Rule = Rule {
     expected: "a path, its target, and perhaps a status, such as `/old/* /new/:splat 301`",
@@ -112,11 +101,7 @@ pub(super) static ACCESS: Table = Table {
     ],
 };
 
-static NETWORKS: List = List {
-    of: Shape::Text(&NETWORK),
-    min: 1,
-    max: NETWORKS_MAX,
-};
+static NETWORKS: List = List::new(Shape::Text(&NETWORK), 1..=NETWORKS_MAX);
 
 static NETWORK: Rule = Rule {
     expected: "an address, or a range such as 10.0.0.0/8 or fd00::/8",
@@ -124,11 +109,7 @@ static NETWORK: Rule = Rule {
     pattern: None,
 };
 
-pub(super) static TCP: List = List {
-    of: Shape::Text(&TCP_PORT),
-    min: 0,
-    max: PORTS_MAX,
-};
+pub(super) static TCP: List = List::new(Shape::Text(&TCP_PORT), 0..=PORTS_MAX);
 
 static TCP_PORT: Rule = Rule {
     expected: "a port such as 5222, 8883/tls, or 2022:22",
