@@ -345,9 +345,7 @@ fn amount<T>(node: &Node, key: &str, parse: fn(&str) -> Option<T>) -> Read<Optio
     let Some(value) = node.get(key) else {
         return Ok(None);
     };
-    let read = value.text().and_then(parse);
-    read.map(Some)
-        .ok_or_else(|| unreadable(value, "a quantity"))
+    parsed(value, "a quantity", parse).map(Some)
 }
 
 fn service(node: &Node) -> Read<ServiceSpec> {
@@ -426,11 +424,7 @@ fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<
 
 /// Parses each entry of a list of texts.
 fn parse_list<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> Read<Vec<T>> {
-    let read = |item: &Node| {
-        item.text()
-            .and_then(&parse)
-            .ok_or_else(|| unreadable(item, "a valid entry of this list"))
-    };
+    let read = |item: &Node| parsed(item, "a valid entry of this list", &parse);
     node.one_or_more(key).map(read).collect()
 }
 
@@ -438,6 +432,12 @@ fn text(node: &Node) -> Read<String> {
     node.text()
         .map(str::to_owned)
         .ok_or_else(|| unreadable(node, "text"))
+}
+
+fn parsed<T>(node: &Node, expected: &'static str, read: impl Fn(&str) -> Option<T>) -> Read<T> {
+    node.text()
+        .and_then(read)
+        .ok_or_else(|| unreadable(node, expected))
 }
 
 fn name<T>(node: &Node, parse: impl Fn(&str) -> Result<T, NameError>) -> Read<T> {
@@ -448,11 +448,9 @@ fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
     let Some(value) = node.get(key) else {
         return Ok(default);
     };
-    value
-        .text()
-        .and_then(parse_integer)
-        .and_then(|number| u32::try_from(number).ok())
-        .ok_or_else(|| unreadable(value, "a whole number"))
+    parsed(value, "a whole number", |text| {
+        u32::try_from(parse_integer(text)?).ok()
+    })
 }
 
 fn boolean(node: &Node, key: &str) -> Read<bool> {
@@ -475,8 +473,5 @@ fn span(node: &Node, key: &str, default: Span) -> Read<Span> {
     let Some(value) = node.get(key) else {
         return Ok(default);
     };
-    value
-        .text()
-        .and_then(quantity::span)
-        .ok_or_else(|| unreadable(value, "a duration"))
+    parsed(value, "a duration", quantity::span)
 }

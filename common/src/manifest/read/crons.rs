@@ -9,7 +9,7 @@ use crate::secret::Secret;
 
 use super::super::format::default;
 use super::super::tree::Node;
-use super::{Read, integer, items, name, require, span, text, unreadable};
+use super::{Read, integer, items, name, parsed, require, span, text, unreadable};
 
 /// Bytes of a uri or command to use in a generated name. The rest of the name is for a distinguishing number.
 const STEM_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
@@ -120,10 +120,4 @@ fn optional_text(node: &Node, key: &str) -> Read<Option<String>> {
         .filter(|value| !value.is_null())
         .map(text)
         .transpose()
-}
-
-fn parsed<T>(node: &Node, expected: &'static str, read: impl Fn(&str) -> Option<T>) -> Read<T> {
-    node.text()
-        .and_then(read)
-        .ok_or_else(|| unreadable(node, expected))
 }

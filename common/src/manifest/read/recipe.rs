@@ -50,7 +50,7 @@ pub(in super::super) fn secrets(root: &Node) -> Read<BTreeMap<String, SecretForm
         .map(|entry| {
             let format = text(&entry.value)?
                 .parse()
-                .map_err(|()| unreadable(entry.value, SecretFormat::EXPECTED))?;
+                .map_err(|()| unreadable(&entry.value, SecretFormat::EXPECTED))?;
             Ok((entry.key.clone(), format))
         })
         .collect()
