@@ -23,77 +23,56 @@ pub use sandboxes::{DefaultLimit, HostDirectory, UserRange};
 pub const DEFAULT_API_PORT: u16 = 4250;
 
 /// The settings of a node; `None` means not set.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeSettings {
     /// The data directory.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub data_dir: Option<PathBuf>,
     /// The join token. It works once, and is ignored if the node has already joined.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub join: Option<String>,
     /// The node's roles; by default all.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub roles: Option<Vec<Role>>,
     /// The address at which other nodes reach this one; by default the one on the route to them.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<Endpoint>,
     /// The address to listen on for other nodes and the API; by default all addresses, with the port of `advertise`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub listen: Option<Endpoint>,
     /// The address at which routers reach this node's instances; by default the host of `advertise`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub instance_address: Option<IpAddr>,
     /// The ports for instances.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub instance_ports: Option<PortRange>,
     /// The node's display name; by default the machine's hostname.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The machine's failure domain.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
     /// Tags for placement; applications can read them too.
     #[serde(with = "tags", skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<NodeTag>,
     /// The router's public port.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub router_port: Option<u16>,
     /// The router's public port for HTTPS; by default none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub router_https_port: Option<u16>,
     /// The address of the router's ports; by default all.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub router_address: Option<IpAddr>,
     /// The public port on which a pacemaker serves SSH; by default none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub ssh_port: Option<u16>,
     /// The networks whose X-Forwarded headers the router trusts.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trusted_clients: Option<Vec<String>>,
     /// Whether the router logs each request; by default yes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,
     /// The number of builds at once; 0 excludes the node from builds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub builds: Option<u16>,
     /// Whether the node is reserved for builds; by default no.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub builds_only: Option<bool>,
     /// How strictly applications are isolated; by default as far as the machine supports.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub isolation: Option<Isolation>,
     /// The range of user IDs for applications.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub application_users: Option<UserRange>,
     /// The default limits of instances whose manifest sets none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub default_limits: Option<Vec<DefaultLimit>>,
     /// Directories of the machine that all applications can access.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub host_directories: Option<Vec<HostDirectory>>,
     /// The place from which builds fetch toolchains; by default conda-forge.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub toolchains: Option<heart::config::ToolchainChannel>,
 }
 
