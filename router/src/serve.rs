@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, LocalOptions};
-use tokio::time::{MissedTickBehavior, timeout};
+use tokio::time::timeout;
 
 use crate::connections::arrival::AcceptedConnection;
 use crate::connections::client::Scheme;
@@ -221,9 +221,7 @@ impl WorkerContext {
 
     async fn tick(&self) {
         let worker = &self.worker;
-        let mut interval = tokio::time::interval(TICK);
-        // After a delay, tick once, not once for each missed interval.
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = host::ticker(TICK);
         loop {
             interval.tick().await;
             let now = worker.clock.tick();

@@ -4,7 +4,6 @@
 //! the clock: that is NTP's task.
 
 use std::convert::Infallible;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use common::api::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL};
 use common::time::Timestamp;
@@ -16,10 +15,7 @@ use tokio_util::sync::CancellationToken;
 /// The current time on this machine.
 #[must_use]
 pub fn now() -> Timestamp {
-    let since_epoch = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
+    node::tls::wall_clock()
 }
 
 /// The last measured difference; clones share it.

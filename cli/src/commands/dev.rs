@@ -22,7 +22,7 @@ use super::deploy::{DeployOutput, Deployment};
 use crate::configuration::flags::SandboxArguments;
 use crate::connection::Connection;
 use crate::connection::access::{Access, GlobalArguments};
-use crate::connection::credentials::{Login, Logins};
+use crate::connection::credentials::log_in;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
 use crate::terminal::progress::{Progress, write_stderr};
@@ -154,7 +154,7 @@ async fn foreground(
             return Err(error.into());
         }
     };
-    if let Err(error) = log_in(&node) {
+    if let Err(error) = log_in(&node.addresses.api, &node.administrator_token, None) {
         // The cluster is usable without a login: PM_URL and PM_TOKEN do the same.
         write_stderr(error.human().trim_end());
     }
@@ -265,21 +265,6 @@ fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
             deployed.urls.join("\n")
         ),
     }
-}
-
-fn log_in(node: &RunningNode) -> CommandResult {
-    let mut logins = Logins::load()?;
-    let before = logins.choose(
-        &node.addresses.api,
-        Some(Login::new(node.administrator_token.clone(), None)),
-    );
-    logins.save()?;
-    if let Some(before) = before {
-        write_stderr(&format!(
-            "You are now logged in to this cluster; `pm login {before}` switches back to the previous one."
-        ));
-    }
-    Ok(())
 }
 
 fn announce(addresses: &Addresses, data: &Path, output: Output) -> CommandResult {

@@ -74,10 +74,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
         image: values
             .extract_if(.., |key, value| key == "image" && value.is_some())
             .find_map(|(_, image)| image),
-        volumes: Vec::new(),
         values,
-        no_promote: false,
-        backup: false,
+        ..SetRequest::default()
     };
     let (id, action) = (
         connection.application(name).await?.id,

@@ -11,6 +11,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CommandError, CommandResult};
+use crate::terminal::progress::write_stderr;
 
 /// The largest login file that is read; a login has a few hundred bytes.
 const LOGIN_MAX_BYTES: u64 = 1024 * 1024;
@@ -58,6 +59,20 @@ impl Login {
             ..Self::default()
         }
     }
+}
+
+/// Makes a new cluster the current one.
+pub(crate) fn log_in(api: &str, token: &str, authority: Option<&str>) -> CommandResult {
+    let mut logins = Logins::load()?;
+    let login = Login::new(token.to_owned(), authority.map(str::to_owned));
+    let before = logins.choose(api, Some(login));
+    logins.save()?;
+    if let Some(before) = before {
+        write_stderr(&format!(
+            "You are now logged in to this cluster; `pm login {before}` switches back to the previous one."
+        ));
+    }
+    Ok(())
 }
 
 impl Logins {

@@ -6,7 +6,7 @@
 //! To read how a path is first kept, read `pacemaker/core/src/applications/keep.rs`, which stops the instances that
 //! wrote to it, and then `heart/src/instances/keep.rs`, which carries their files over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use derive_more::{Display, Into};
@@ -19,7 +19,6 @@ use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::digest::Digest;
 use crate::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
 use crate::protocol::Feature;
-use crate::secret::Hidden;
 use crate::suggestions::{PLAN, is_observed};
 use crate::time::Timestamp;
 
@@ -420,15 +419,10 @@ impl VersionSpec {
 }
 
 fn service(name: &'static str) -> ServiceSpec {
-    ServiceSpec {
-        name: ServiceName::parse(name).expect("the name is valid"),
-        plugin: PluginName::parse(FILESYSTEM).expect("the name is valid"),
-        parameters: Hidden::default(),
-        env: BTreeMap::new(),
-        extensions: Vec::new(),
-        standby: false,
-        version: None,
-    }
+    ServiceSpec::new(
+        ServiceName::parse(name).expect("the name is valid"),
+        PluginName::parse(FILESYSTEM).expect("the name is valid"),
+    )
 }
 
 /// The kept paths of a process, in its node's assignment.

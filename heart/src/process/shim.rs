@@ -56,7 +56,7 @@ mod users;
 use std::io;
 use std::process::ExitCode;
 
-use rustix::process::{Signal, pidfd_send_signal};
+use rustix::process::Signal;
 
 use crate::machine::processes::ProcessIdentity;
 
@@ -107,11 +107,5 @@ pub fn main() -> ExitCode {
 /// # Errors
 /// If the shim cannot be signalled.
 pub fn request_stop(shim: &ProcessIdentity) -> io::Result<()> {
-    let Some(descriptor) = shim.open_pidfd()? else {
-        return Ok(());
-    };
-    match pidfd_send_signal(descriptor, Signal::TERM) {
-        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-        Err(errno) => Err(errno.into()),
-    }
+    orphans::signal_process(shim, Signal::TERM)
 }

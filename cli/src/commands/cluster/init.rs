@@ -23,10 +23,9 @@ use serde::Serialize;
 use super::JoinCommand;
 use crate::configuration;
 use crate::configuration::flags::{ConfigurationArguments, NodeArguments};
-use crate::connection::credentials::{Login, Logins};
+use crate::connection::credentials::log_in;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{Output, in_future};
-use crate::terminal::progress::write_stderr;
 use crate::terminal::value::{self, Time};
 
 /// Arguments of `pm cluster init`.
@@ -141,7 +140,7 @@ fn create(
     directory.save_initial_settings(&initial)?;
     let administrator_token = initial.administrator_token;
     if !arguments.no_login {
-        log_in(&plan.api(), &administrator_token, &identity.authority)?;
+        log_in(&plan.api(), &administrator_token, Some(&identity.authority))?;
     }
     directory.save_identity(&identity, Some(&authority.key_pem()))?;
     let expires = now().after(arguments.token_ttl.0);
@@ -259,18 +258,4 @@ fn checked_hostname(hostname: &str) -> CommandResult<String> {
         format!("`{hostname}` is not a hostname"),
     )
     .next("--hostname is the domain that generated hostnames end with, such as apps.example.com"))
-}
-
-/// Makes a new cluster the current one.
-pub(crate) fn log_in(api: &str, token: &str, authority: &str) -> CommandResult {
-    let mut logins = Logins::load()?;
-    let login = Login::new(token.to_owned(), Some(authority.to_owned()));
-    let before = logins.choose(api, Some(login));
-    logins.save()?;
-    if let Some(before) = before {
-        write_stderr(&format!(
-            "You are now logged in to this cluster; `pm login {before}` switches back to the previous one."
-        ));
-    }
-    Ok(())
 }

@@ -7,11 +7,10 @@ use common::time::Span;
 
 use super::server::Server;
 use super::{ACTION, ports};
-use crate::commands::cluster::init;
 use crate::commands::machine::{NodeFacts, Step};
 use crate::connection::Connection;
 use crate::connection::access::{Access, GlobalArguments};
-use crate::connection::credentials::Logins;
+use crate::connection::credentials::{Logins, log_in};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::Output;
 
@@ -74,7 +73,7 @@ impl<'a> FirstPacemaker<'a> {
             }
         }
         let token = self.create_token("pm-up-", None)?;
-        init::log_in(url, token.reveal(), authority)?;
+        log_in(url, token.reveal(), Some(authority))?;
         self.connect(token.reveal())
     }
 

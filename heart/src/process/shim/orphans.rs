@@ -67,6 +67,17 @@ pub fn kill_tree_of(
     )
 }
 
+/// Sends a signal to a process, unless it has already exited.
+pub(super) fn signal_process(process: &ProcessIdentity, signal: Signal) -> io::Result<()> {
+    let Some(descriptor) = process.open_pidfd()? else {
+        return Ok(());
+    };
+    match pidfd_send_signal(descriptor, signal) {
+        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
 /// Cancels a requested run that has not been answered: kills what exists of it, and makes a shim that has not started
 /// yet end what it starts.
 ///
@@ -112,23 +123,13 @@ fn kill_run(record: Option<&ProcessRecord>, marker: Option<&str>) -> io::Result<
         return Ok(());
     }
     if let Some(record) = record {
-        kill_shim(&record.shim)?;
+        signal_process(&record.shim, Signal::KILL)?;
     }
     kill_marked(&RunMarkers {
         variable: marker.map(|marker| format!("{RUN_VARIABLE}={marker}").into_bytes()),
         application: record.map(|record| record.application.clone()),
         output_pipe: record.map_or(0, |record| record.output_pipe),
     })
-}
-
-fn kill_shim(shim: &ProcessIdentity) -> io::Result<()> {
-    let Some(descriptor) = shim.open_pidfd()? else {
-        return Ok(());
-    };
-    match pidfd_send_signal(&descriptor, Signal::KILL) {
-        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-        Err(errno) => Err(errno.into()),
-    }
 }
 
 fn kill_marked(markers: &RunMarkers) -> io::Result<()> {
