@@ -197,13 +197,9 @@ async fn token(connection: &Connection, arguments: &TokenArguments) -> CommandRe
 }
 
 async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
+    let action = format!("take pacemaker {node} out of the group");
     connection
-        .change(
-            &REMOVE_MEMBER,
-            node,
-            &(),
-            &format!("take pacemaker {node} out of the group"),
-        )
+        .change(&REMOVE_MEMBER, node, &(), &action)
         .await
         .map_err(|error| {
             if error.code == ProblemCode::MemberNotFound {

@@ -120,13 +120,8 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> CommandRe
 
 async fn list(connection: &Connection, application: &ApplicationName) -> CommandResult {
     let view = connection.application(application).await?;
-    let domains = connection
-        .get(
-            &LIST,
-            view.id,
-            &format!("list the domains of `{application}`"),
-        )
-        .await?;
+    let action = format!("list the domains of `{application}`");
+    let domains = connection.get(&LIST, view.id, &action).await?;
     connection.print(&domains, |domains| describe(domains))
 }
 

@@ -93,13 +93,9 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> CommandRes
             })
         }
         OfferVerb::Remove { offer } => {
+            let action = format!("remove the offer `{offer}`");
             connection
-                .change(
-                    &REMOVE,
-                    offer.clone(),
-                    &(),
-                    &format!("remove the offer `{offer}`"),
-                )
+                .change(&REMOVE, offer.clone(), &(), &action)
                 .await?;
             let empty = serde_json::json!({});
             connection.print(&empty, |_| format!("Removed the offer `{offer}`."))

@@ -21,14 +21,8 @@ async fn apply(
     let id = connection.application(name).await?.id;
     let rules = match &change {
         Some(change) => {
-            connection
-                .change(
-                    &CHANGE,
-                    id,
-                    change,
-                    &format!("change the rules of `{name}`"),
-                )
-                .await?
+            let action = format!("change the rules of `{name}`");
+            connection.change(&CHANGE, id, change, &action).await?
         }
         None => {
             connection

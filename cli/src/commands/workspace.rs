@@ -149,13 +149,9 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
         .await
         .map_err(connection.failed(format!("create workspace `{stub}`")))?;
     if let Some((limits, wanted)) = model {
+        let action = format!("limit the new workspace `{stub}`");
         connection
-            .change(
-                &LIMIT,
-                stub.clone(),
-                &limits,
-                &format!("limit the new workspace `{stub}`"),
-            )
+            .change(&LIMIT, stub.clone(), &limits, &action)
             .await?;
         change::send(connection, stub, &wanted).await?;
         workspace = change::find(connection, stub).await?;
@@ -169,13 +165,9 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
 }
 
 async fn delete(connection: &Connection, stub: &WorkspaceStub) -> CommandResult {
+    let action = format!("delete workspace `{stub}`");
     connection
-        .change(
-            &DELETE,
-            stub.clone(),
-            &(),
-            &format!("delete workspace `{stub}`"),
-        )
+        .change(&DELETE, stub.clone(), &(), &action)
         .await?;
     connection.print(&stub, |stub| format!("Deleted workspace `{stub}`."))
 }

@@ -34,13 +34,9 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
         set(connection, hostname).await?;
     }
     if let Some(previous) = &arguments.forget {
+        let action = format!("forget the hostname `{previous}`");
         connection
-            .change(
-                &FORGET_HOSTNAME,
-                previous.clone(),
-                &(),
-                &format!("forget the hostname `{previous}`"),
-            )
+            .change(&FORGET_HOSTNAME, previous.clone(), &(), &action)
             .await?;
     }
     if arguments.manage_dns.is_some() {
@@ -88,12 +84,8 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
 
 /// Changes the cluster's hostname.
 pub(crate) async fn set(connection: &Connection, hostname: &HostPattern) -> CommandResult {
+    let action = format!("change the cluster's hostname to `{hostname}`");
     connection
-        .change(
-            &SET_HOSTNAME,
-            hostname.clone(),
-            &(),
-            &format!("change the cluster's hostname to `{hostname}`"),
-        )
+        .change(&SET_HOSTNAME, hostname.clone(), &(), &action)
         .await
 }

@@ -43,13 +43,9 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> CommandResul
             output.result(&keys, |keys| table(&header, keys.iter().map(row)))
         }
         KeyVerb::Remove { key } => {
+            let action = format!("remove the SSH key {key}");
             connection
-                .change(
-                    &REMOVE,
-                    TokenId(*key),
-                    &(),
-                    &format!("remove the SSH key {key}"),
-                )
+                .change(&REMOVE, TokenId(*key), &(), &action)
                 .await?;
             output.result(&serde_json::json!({ "removed": key }), |_| {
                 format!("Removed the SSH key {key}.")

@@ -140,13 +140,9 @@ pub(super) async fn send(
     stub: &WorkspaceStub,
     change: &WorkspaceChange,
 ) -> CommandResult {
+    let action = format!("change workspace `{stub}`");
     connection
-        .change(
-            &CHANGE,
-            stub.clone(),
-            change,
-            &format!("change workspace `{stub}`"),
-        )
+        .change(&CHANGE, stub.clone(), change, &action)
         .await
 }
 
