@@ -165,35 +165,6 @@ impl StoredSpecification {
     }
 }
 
-#[cfg(test)]
-impl StoredSpecification {
-    /// A specification that runs nothing.
-    pub(crate) fn sample() -> Self {
-        let text = "sample";
-        Self {
-            marker: text.to_owned(),
-            specification: Specification {
-                instance: InstanceId::default(),
-                arguments: vec![text.to_owned()],
-                environment: ["HOME", "PATH", "PM_METADATA", "PM_PORT"]
-                    .into_iter()
-                    .map(|name| (name.to_owned(), text.repeat(20)))
-                    .collect(),
-                directory: PathBuf::from("/"),
-                secrets: Secrets::default(),
-                streams: None,
-                stop_signal: StopSignal::Term,
-                grace: Span::default(),
-                log_directory: PathBuf::from("/"),
-                log_limits: LogLimits::default(),
-                lease: None,
-                sandbox: None,
-            },
-            log_start: 0,
-        }
-    }
-}
-
 fn new_marker() -> io::Result<String> {
     let mut bytes = [0_u8; 16];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;

@@ -3,8 +3,13 @@
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
+use common::application::StopSignal;
+use common::id::InstanceId;
+use common::time::Span;
+
 use super::*;
-use crate::process::shim::specification::StoredSpecification;
+use crate::process::shim::log::LogLimits;
+use crate::process::shim::secrets::Secrets;
 
 /// An application's directory, and a directory of programs in the `PATH`.
 struct Fixture(tempfile::TempDir);
@@ -31,11 +36,20 @@ impl Fixture {
     }
 
     fn explain(&self, program: &str) -> Option<String> {
-        let mut specification = StoredSpecification::sample().specification;
-        specification.arguments = vec![program.to_owned()];
-        specification.directory = self.0.path().join("code");
-        specification.environment = [("PATH".to_owned(), self.path())].into();
-        explain(&specification)
+        explain(&Specification {
+            instance: InstanceId::default(),
+            arguments: vec![program.to_owned()],
+            environment: [("PATH".to_owned(), self.path())].into(),
+            directory: self.0.path().join("code"),
+            secrets: Secrets::default(),
+            streams: None,
+            stop_signal: StopSignal::Term,
+            grace: Span::default(),
+            log_directory: PathBuf::from("/"),
+            log_limits: LogLimits::default(),
+            lease: None,
+            sandbox: None,
+        })
     }
 }
 
