@@ -43,7 +43,7 @@ mod metrics;
 mod start;
 
 #[cfg(test)]
-mod samples;
+mod tests;
 
 pub use cluster::report::machine_load;
 pub use config::Config;

@@ -446,7 +446,7 @@ mod tests {
             program: prefix.path().join("bin/node"),
         };
         let runtime = NodeRuntime {
-            spec: &crate::samples::instance(1).runtime,
+            spec: &crate::tests::samples::instance(1).runtime,
             runtime: &node::Node,
             language: Some((language, installed)),
             fetched: None,

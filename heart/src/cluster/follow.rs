@@ -277,7 +277,7 @@ pub(crate) type Assignments = watch::Receiver<Option<Arc<Assignment>>>;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     fn verdict_for(term: u64, generation: u64) -> Result<Verdict, Refusal> {
         let mut current = samples::assignment(Vec::new());

@@ -200,7 +200,7 @@ mod tests {
     use common::id::Generation;
 
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     fn of(generation: u64, cluster: &str) -> Arc<Assignment> {
         Arc::new(Assignment {

@@ -56,7 +56,7 @@ mod tests {
     use common::time::Span;
 
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     #[tokio::test]
     async fn page_of_a_process_that_has_ended_does_not_work() {

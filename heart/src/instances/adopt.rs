@@ -374,7 +374,7 @@ fn kill(run_directory: &Path, id: InstanceId) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     const ONE: InstanceId = InstanceId(1);
 

@@ -462,7 +462,7 @@ mod tests {
     async fn probe_that_the_deadline_interrupts_does_not_hide_the_last_answer() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
-        let mut assigned = crate::samples::instance(1);
+        let mut assigned = crate::tests::samples::instance(1);
         assigned.health = Some(HealthSpec {
             path: "/up".to_owned(),
             interval: Span(50),

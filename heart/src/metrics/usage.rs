@@ -105,7 +105,7 @@ mod tests {
     use common::id::InstanceId;
 
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     #[test]
     fn only_authorized_readers_see_application_names() {

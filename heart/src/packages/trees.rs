@@ -153,7 +153,7 @@ mod tests {
 
     use super::*;
     use crate::failure::failure_of;
-    use crate::samples;
+    use crate::tests::samples;
 
     #[expect(
         clippy::needless_pass_by_value,

@@ -214,7 +214,7 @@ mod tests {
     use common::secret::Secret;
 
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     fn directory() -> ProcessPaths {
         let directory = WorkDirectory::at(PathBuf::from("/data/instances/1"));

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn site_with_kept_or_written_files_is_not_immutable() {
-        let [plain, mut kept, mut started, mut stored] = [1, 2, 3, 4].map(crate::samples::instance);
+        let [plain, mut kept, mut started, mut stored] =
+            [1, 2, 3, 4].map(crate::tests::samples::instance);
 
         kept.keep = serde_json::from_str(r#"{"directory": "kept", "paths": []}"#).unwrap();
         started.startup.push(ShellScript {

@@ -148,7 +148,7 @@ mod tests {
     use crate::crash_point::Crash;
     use crate::machine::directories::Directories;
     use crate::packages::fetch::PackageMetadata;
-    use crate::samples;
+    use crate::tests::samples;
     use package::Summary;
 
     #[test]

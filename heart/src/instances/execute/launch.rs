@@ -514,7 +514,7 @@ mod tests {
 
     use std::time::Duration;
 
-    use crate::samples;
+    use crate::tests::samples;
 
     #[tokio::test]
     async fn start_that_waits_for_the_journal_can_be_cancelled() {

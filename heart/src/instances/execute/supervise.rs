@@ -309,7 +309,7 @@ mod tests {
 
     use super::*;
     use crate::machine::processes::ProcessIdentity;
-    use crate::samples;
+    use crate::tests::samples;
 
     #[tokio::test]
     async fn stopping_instance_does_not_fail_the_listening_check() {

@@ -138,7 +138,7 @@ pub(super) fn excerpt(masks: Option<Arc<Masks>>, prefix: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     #[test]
     fn error_pages_are_shown_in_one_line_and_without_secrets() {

@@ -68,7 +68,7 @@ impl HealthState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples;
+    use crate::tests::samples;
 
     fn verdicts(mut state: HealthState, answers: &str) -> Vec<char> {
         let spec = HealthSpec {

@@ -11,7 +11,7 @@ use super::*;
 use crate::failure::failure;
 use crate::instances::local::{Event, LocalBuild, StopReason};
 use crate::machine::ports::{PortCheck, Ports};
-use crate::samples;
+use crate::tests::samples;
 
 const NOW: Moment = Moment(10_000);
 const ONE: InstanceId = InstanceId(1);

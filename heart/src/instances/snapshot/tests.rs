@@ -5,7 +5,7 @@ use common::instance::{Failure, FailureCode};
 use super::*;
 use crate::failure::failure;
 use crate::machine::clock::Moment;
-use crate::samples;
+use crate::tests::samples;
 
 fn check(instance: &LocalInstance, goal: Option<InstanceGoal>, expected: InstanceState) {
     assert_eq!(state(instance, goal), expected);

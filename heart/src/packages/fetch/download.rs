@@ -273,7 +273,7 @@ mod tests {
 
     use crate::crash_point::Crash;
     use crate::machine::directories::Directories;
-    use crate::samples;
+    use crate::tests::samples;
 
     #[tokio::test]
     async fn download_times_out_if_the_pacemaker_never_responds() {

@@ -3,7 +3,7 @@
 use testing::{SmallDisk, need, require};
 
 use super::*;
-use crate::samples;
+use crate::tests::samples;
 
 #[test]
 fn acknowledged_writes_survive_reopening() {

@@ -6,7 +6,7 @@ use super::*;
 use crate::instances::local::{BACKOFF_FIRST, KILL_MARGIN};
 use crate::instances::plan::HeartAction;
 use crate::machine::ports::Ports;
-use crate::samples;
+use crate::tests::samples;
 
 const ONE: InstanceId = InstanceId(1);
 

@@ -8,7 +8,7 @@ use common::time::Timestamp;
 use tempfile::TempDir;
 
 use super::*;
-use crate::samples;
+use crate::tests::samples;
 
 /// A drain that was added when instance 1 was the newest.
 struct Drain {
