@@ -16,9 +16,10 @@ use std::sync::Mutex;
 use agent::random_text;
 use common::api::cluster::PROTOCOL;
 use common::api::{
-    ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery, NodeView,
+    ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery,
 };
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
+use common::node::Node;
 use common::plan::PlanItem;
 use common::protocol::Feature;
 use common::workspace::Workspace;
@@ -214,7 +215,7 @@ impl Connection {
     }
 
     /// Lists the nodes.
-    pub(crate) async fn nodes(&self, action: &str) -> CommandResult<Vec<NodeView>> {
+    pub(crate) async fn nodes(&self, action: &str) -> CommandResult<Vec<Node>> {
         self.client.nodes().await.map_err(self.failed(action))
     }
 
