@@ -42,7 +42,10 @@ const KILL_TRIES: usize = 3;
 /// Comes before the commands: stops at the first failure, even in a pipe, and names the command.
 ///
 /// This does not use xtrace, because commands may contain secrets. [`check_and_lists`] sets `pm__failed`.
-const PRELUDE: &str = r#"set -eE -o pipefail
+///
+/// With `+h`, bash does not remember where programs are, so `python` is that of a virtual environment once it exists.
+/// The function keeps `hash` working, which would otherwise fail.
+const PRELUDE: &str = r#"set -eE +h -o pipefail; hash() (set -h; builtin hash "$@" || exit)
 trap 'pm__status=$?; [[ $BASH_COMMAND = pm__failed=* ]] || pm__failed=$BASH_COMMAND
 printf "paasmaker: this command ended with status %s: %s\n" "$pm__status" "$pm__failed" >&2' ERR
 "#;
@@ -271,6 +274,18 @@ mod tests {
         let mut printed = String::from_utf8(output.stdout).unwrap();
         printed.push_str(&String::from_utf8(output.stderr).unwrap());
         (output.status.success(), printed)
+    }
+
+    #[test]
+    fn installed_program_replaces_the_program_that_ran_before() {
+        let (is_success, output) = run(&[
+            r#"cd "${0%/*}"; PATH=$PWD:$PATH; uname >/dev/null"#,
+            "echo 'echo installed' >uname; chmod +x uname; uname",
+            "hash -r; hash ls; hash absent-program 2>/dev/null || echo absent",
+        ]);
+
+        assert!(is_success, "{output}");
+        assert_eq!(output, "installed\nabsent\n");
     }
 
     #[test]
