@@ -127,10 +127,7 @@ static SERVICE_TABLE: Table = Table {
         Key::optional(
             "version",
             "The major version of PostgreSQL for a new managed server; the current one by default.",
-            Shape::Whole {
-                min: *POSTGRES_VERSIONS.start() as u64,
-                max: *POSTGRES_VERSIONS.end() as u64,
-            },
+            Shape::Whole(*POSTGRES_VERSIONS.start() as u64..=*POSTGRES_VERSIONS.end() as u64),
         ),
         Key::optional(
             "standby",
