@@ -50,8 +50,11 @@ pub(crate) fn placement_deadlines(
     elected: Timestamp,
 ) -> impl Iterator<Item = Timestamp> {
     let limit = state.settings().drain_limit;
-    state
-        .instances_of_application(application)
+    application
+        .versions
+        .values()
+        .flat_map(|version| &version.instances)
+        .filter_map(|id| state.instances.get(id))
         .filter_map(move |instance| {
             if instance.assigned
                 && let Some(since) = instance.draining_since
