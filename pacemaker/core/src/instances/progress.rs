@@ -104,10 +104,7 @@ pub(crate) fn is_silent(state: &State, instance: &Instance) -> bool {
 
 impl State {
     /// Every instance of a version that is not forgotten.
-    pub(crate) fn instances_of<'a>(
-        &'a self,
-        version: &'a Version,
-    ) -> impl Iterator<Item = &'a Instance> {
+    pub(crate) fn instances_of(&self, version: &Version) -> impl Iterator<Item = &Instance> {
         version
             .instances
             .iter()
@@ -115,11 +112,11 @@ impl State {
     }
 
     /// The assigned instances of one type of a version.
-    pub(crate) fn assigned_of_type<'a>(
-        &'a self,
-        version: &'a Version,
+    pub(crate) fn assigned_of_type(
+        &self,
+        version: &Version,
         spec: &InstanceTypeSpec,
-    ) -> impl Iterator<Item = &'a Instance> {
+    ) -> impl Iterator<Item = &Instance> {
         self.instances_of(version)
             .filter(|instance| instance.assigned && instance.instance_type == spec.name)
     }
