@@ -96,13 +96,13 @@ impl Failure {
     }
 
     /// The caller is not allowed to do this.
-    pub(crate) fn forbidden(code: &str, title: &str, detail: impl Into<String>) -> Self {
+    pub(crate) fn denied(code: &str, title: &str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, code, title, detail)
     }
 
     /// The caller's token lacks a right.
     pub(crate) fn token_forbids(detail: impl Into<String>) -> Self {
-        Self::forbidden("forbidden", "This token does not allow that.", detail)
+        Self::denied("forbidden", "This token does not allow that.", detail)
     }
 
     /// A node or an external server failed.

@@ -49,7 +49,7 @@ async fn references(
 ) -> Response {
     let handler = async {
         if query.service.as_deref() != Some(RECEIVE_PACK) {
-            return Err(Failure::forbidden(
+            return Err(Failure::denied(
                 "only_pushes",
                 "This repository only accepts pushes.",
                 "Fetch the source from where it was pushed.",

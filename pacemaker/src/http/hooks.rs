@@ -101,7 +101,7 @@ async fn find(api: &Api, application: ApplicationId) -> ApiResult<Repository> {
 
 /// The answer to callers who do not know the secret, whether there is a repository or not.
 fn unsigned() -> Failure {
-    Failure::forbidden(
+    Failure::denied(
         "signature_wrong",
         "The webhook is not signed with the repository's secret.",
         "The webhook is not signed with the repository's secret: `pm repository connect` prints it, and `pm repository show` the address for webhooks.",

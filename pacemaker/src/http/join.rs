@@ -76,7 +76,7 @@ fn is_known(api: &Api, token: &str) -> bool {
 }
 
 fn unknown_token() -> Failure {
-    Failure::forbidden(
+    Failure::denied(
         "token_refused",
         "The join token is not accepted.",
         "The join token is not known to this cluster, or it has expired: create another with `pm cluster token`.",

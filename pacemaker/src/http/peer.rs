@@ -80,7 +80,7 @@ fn admit(
             tracing::warn!(member = hello.member, code, detail, "refused a pacemaker");
         }
         let title = "The pacemaker was refused.";
-        let failure = Failure::forbidden(code, title, detail);
+        let failure = Failure::denied(code, title, detail);
         Err(Refusal {
             code,
             failure: Box::new(failure),

@@ -83,7 +83,7 @@ impl Caller {
                     node = node.0,
                     "refused a node that speaks for another one"
                 );
-                Err(Failure::forbidden(
+                Err(Failure::denied(
                     "not_this_node",
                     "A node can only speak for itself.",
                     format!(
@@ -99,7 +99,7 @@ impl Caller {
     /// The refusal of a caller without the right.
     pub(crate) fn forbidden(&self) -> Failure {
         match self {
-            Self::Node(identity) => Failure::forbidden(
+            Self::Node(identity) => Failure::denied(
                 "forbidden",
                 "This node is not allowed to do that.",
                 format!(
@@ -150,7 +150,7 @@ pub(crate) fn removed(state: &State, node: NodeId) -> Failure {
             lost.join(", ")
         )
     };
-    Failure::forbidden(
+    Failure::denied(
         "node_removed",
         "The node was removed from the cluster.",
         format!("Node {node} was removed. {advice}"),
