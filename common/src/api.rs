@@ -34,6 +34,7 @@ pub mod network;
 pub mod nodes;
 pub mod notifications;
 pub mod offers;
+pub mod outdated;
 pub mod packages;
 mod problem;
 pub mod protection;

@@ -152,6 +152,9 @@ pub struct ClusterStatus {
     /// The applications that are down, slow or failing requests, in words. Upgrades do not wait for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub application_problems: Vec<String>,
+    /// The things that need an update. They do not count as problems.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outdated: Vec<super::outdated::Outdated>,
 }
 
 /// A pacemaker of the Raft group.

@@ -165,6 +165,7 @@ mod tests {
             }],
             problems: Vec::new(),
             application_problems: Vec::new(),
+            outdated: Vec::new(),
         };
         let text = human(&status);
         assert!(text.contains("leader     node 1, term 3"), "{text}");

@@ -190,6 +190,7 @@ mod tests {
             members: (1..).zip(ahead).map(member).collect(),
             problems: Vec::new(),
             application_problems: Vec::new(),
+            outdated: Vec::new(),
         }
     }
 

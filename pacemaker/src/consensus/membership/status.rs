@@ -111,6 +111,7 @@ impl Members {
             members,
             problems: Vec::new(),
             application_problems: Vec::new(),
+            outdated: Vec::new(),
         };
         let findings = Findings {
             status: &status,
