@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use pacemaker_client::Client;
 use serde::Deserialize;
 use tempfile::TempDir;
-use testing::{PortRange, Released, reserved_address};
+use testing::{Need, PortRange, Released, need, reserved_address};
 use tokio::process::Child;
 
 use crate::http::{Connection, HttpResponse};
@@ -29,6 +29,9 @@ pub use options::DevOptions;
 
 /// How much of the roles' log a failed test prints.
 const LOG_LINES_SHOWN: usize = 60;
+
+/// The needs of an isolated cluster.
+const ISOLATION: [Need; 3] = [need::ROOT, need::IPROUTE, need::NFTABLES];
 
 /// A one-node cluster in its own process, with all of its files.
 #[derive(Debug)]
@@ -59,6 +62,18 @@ impl DevProcess {
         Self::start_with(DevOptions::default()).await
     }
 
+    /// Like [`start`](Self::start), with [`DevOptions::isolated`].
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn start_isolated() -> Result<Self> {
+        Self::start_with(DevOptions {
+            isolated: true,
+            ..DevOptions::default()
+        })
+        .await
+    }
+
     /// Like [`start`](Self::start), with options.
     ///
     /// # Errors
@@ -67,7 +82,8 @@ impl DevProcess {
         let mut process = Self::new(options)?;
         process.spawn()?;
         process.ready().await?;
-        if std::env::var_os("PM_TEST_ISOLATED").is_some() {
+        let isolates = process.options.isolated && ISOLATION.iter().all(Need::is_met);
+        if isolates || std::env::var_os("PM_TEST_ISOLATED").is_some() {
             process
                 .pm(&["cluster", "isolate", "--yes"])
                 .await?

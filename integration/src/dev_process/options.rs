@@ -21,6 +21,8 @@ pub struct DevOptions {
     /// An installed `pm` to use instead of the one that was built with the tests. It runs as for a new user: with an
     /// empty home directory, and only the system's programs.
     pub program: Option<PathBuf>,
+    /// Isolate applications if this machine supports it, as `pm up` does.
+    pub isolated: bool,
     /// Also serve HTTPS.
     pub https: bool,
     /// Also serve SSH, on this port.

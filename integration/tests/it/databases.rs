@@ -3,6 +3,7 @@
 mod aborts;
 mod accidents;
 mod activity;
+mod addresses;
 pub(crate) mod backups;
 pub(crate) mod bucket;
 mod dumps;
@@ -95,7 +96,7 @@ async fn piped(
 }
 
 /// What one application has, another can get only by a file.
-async fn check_export_import(dev: &DevProcess, database: &Value) -> Result<()> {
+async fn check_export_import(dev: &DevProcess, database: &Value, port: u16) -> Result<()> {
     let other = application("other", POSTGRES, "true")?;
     deploy(dev, &other).await?;
     let url = database["url"].as_str().context("it has a URL")?;
@@ -131,9 +132,10 @@ async fn check_export_import(dev: &DevProcess, database: &Value) -> Result<()> {
     assert_eq!(dev.pm(&run).await?.success()?.stdout, "2\n");
     piped(dev, &import, Some("dump.sql.gz"), "said").await?;
 
+    let local = addresses::local_url(url, port)?;
     for format in ["--format=custom", "--format=tar"] {
         let mut archive = Command::new("pg_dump");
-        let archive = archive.args([format, url]).output().await?;
+        let archive = archive.args([format, local.as_str()]).output().await?;
         fs::write(dev.directory().join("archive"), archive.stdout)?;
         piped(dev, &import, Some("archive"), "said").await?;
         assert_eq!(dev.pm(&run).await?.success()?.stdout, "2\n", "{format}");
@@ -144,7 +146,7 @@ async fn check_export_import(dev: &DevProcess, database: &Value) -> Result<()> {
 #[tokio::test]
 async fn application_from_2013_gets_a_postgres_database() -> Result<()> {
     let server = servers::postgres().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
     let output = server.offer(&dev, POSTGRES, "admin").await?;
     assert!(output.contains("PostgreSQL"), "{output}");
@@ -169,7 +171,7 @@ async fn application_from_2013_gets_a_postgres_database() -> Result<()> {
         .status();
     assert!(!found.await?.success());
 
-    check_export_import(&dev, database).await?;
+    check_export_import(&dev, database, server.port).await?;
 
     let busy = dev
         .pm(&["offer", "remove", POSTGRES])
@@ -204,7 +206,7 @@ async fn deploy_until_it_waits(dev: &DevProcess, source: &TestApp, reason: &str)
 #[tokio::test]
 async fn deployment_waits_for_an_unreachable_database_server() -> Result<()> {
     let mut server = servers::postgres().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
     server.kill().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
@@ -223,7 +225,7 @@ async fn deployment_waits_for_an_unreachable_database_server() -> Result<()> {
 #[tokio::test]
 async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
     let server = servers::postgres().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
     let counts = |name: &'static str| application(name, POSTGRES, COUNT_IN_POSTGRES);
     let (slow, full) = (counts("slow")?, counts("full")?);
@@ -250,7 +252,7 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
 #[tokio::test]
 async fn application_from_2013_gets_a_mysql_database() -> Result<()> {
     let server = servers::mariadb().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let output = server.offer(&dev, MYSQL, "admin").await?;
     assert!(output.contains("MariaDB"), "{output}");
     let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;

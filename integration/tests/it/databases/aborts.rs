@@ -10,7 +10,7 @@ use crate::support::{deploy, pm_line};
 
 /// Aborts a deployment during its statement, which takes an hour. `running` prints `busy` while that runs.
 async fn statement_ends(plugin: &str, statement: &str, running: &str) -> Result<()> {
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let mut shop = TestApp::site("shop", "ready")?;
     shop.set("/services", json!([{ "name": "db", "plugin": plugin }]))?;
     deploy(&dev, &shop).await?;

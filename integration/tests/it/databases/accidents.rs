@@ -87,6 +87,7 @@ async fn run(site: &Site<'_>, engine: &str, steps: &str) -> Result<()> {
 async fn check_rows(engine: &str, rows: &[&str]) -> Result<()> {
     require(&[need::ROOT, need::POSTGRES, need::MARIADB, need::REDIS]);
     let options = DevOptions {
+        isolated: true,
         intervals: "database_check=1000,broken_server=200,archive=2000",
         ..DevOptions::default()
     };
@@ -121,7 +122,7 @@ async fn mirror_mongodb(site: &Site<'_>) -> Result<Registry> {
 async fn offered_postgres_names_what_it_cannot_read_and_restores_the_rest() -> Result<()> {
     let (server, dev) = (
         super::servers::postgres().await?,
-        DevProcess::start().await?,
+        DevProcess::start_isolated().await?,
     );
     server.offer(&dev, super::POSTGRES, "admin").await?;
 

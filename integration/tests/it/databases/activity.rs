@@ -7,7 +7,7 @@ use nix::unistd::Pid;
 use reqwest::Url;
 use testing::{need, require};
 
-use super::managed::url;
+use super::addresses::database_url;
 use super::writer::query;
 use super::{COUNT_IN_POSTGRES, POSTGRES, application};
 use crate::support::deploy;
@@ -36,9 +36,9 @@ async fn fake_icu_version(dev: &DevProcess, url: &str) -> Result<()> {
 #[tokio::test]
 async fn locks_are_shown_and_text_indexes_are_rebuilt_when_icu_changes() -> Result<()> {
     require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &application("shop", POSTGRES, COUNT_IN_POSTGRES)?).await?;
-    let url = url(&dev, "DATABASE_URL").await?;
+    let url = database_url(&dev).await?;
     query(&url, "CREATE TABLE words (word text PRIMARY KEY)")
         .await
         .context("a table is created")?;

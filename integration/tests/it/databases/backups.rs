@@ -179,7 +179,7 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
 
 #[tokio::test]
 async fn backups_protect_a_directory_from_user_mistakes() -> Result<()> {
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     data_survives_mistakes(&dev, &DIRECTORY).await?;
     dev.mark_passed();
     Ok(())
@@ -188,7 +188,7 @@ async fn backups_protect_a_directory_from_user_mistakes() -> Result<()> {
 #[tokio::test]
 async fn backups_protect_mariadb_from_user_mistakes() -> Result<()> {
     let server = servers::mariadb().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, MYSQL, "admin").await?;
     data_survives_mistakes(&dev, &MARIADB).await?;
     dev.mark_passed();
@@ -198,7 +198,7 @@ async fn backups_protect_mariadb_from_user_mistakes() -> Result<()> {
 #[tokio::test]
 async fn backups_protect_postgres_from_user_mistakes() -> Result<()> {
     let server = servers::postgres().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
     data_survives_mistakes(&dev, &POSTGRESQL).await?;
 
@@ -231,7 +231,7 @@ async fn backups_protect_postgres_from_user_mistakes() -> Result<()> {
 #[tokio::test]
 async fn backup_that_cannot_be_restored_is_reported() -> Result<()> {
     require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     // The row was valid when it was written, but would be refused now.
     let broken = "CREATE FUNCTION valid(a int) RETURNS bool AS 'SELECT true' LANGUAGE sql; \

@@ -125,7 +125,7 @@ mod gate {
 
     #[tokio::test]
     async fn only_backups_that_the_cluster_discarded_are_deleted_from_a_bucket() -> Result<()> {
-        let dev = DevProcess::start().await?;
+        let dev = DevProcess::start_isolated().await?;
         let root = dev.directory().join("buckets");
         fs::create_dir_all(root.join("backups"))?;
         let port = serve(&root).await?.port();

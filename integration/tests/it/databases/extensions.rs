@@ -6,7 +6,7 @@ use anyhow::Result;
 use integration::{DevProcess, TestApp};
 use testing::need;
 
-use super::managed::url;
+use super::addresses::database_url;
 use super::writer::query;
 use super::{POSTGRES, application, deploy_until_it_waits, piped};
 use crate::support::deploy;
@@ -25,7 +25,7 @@ fn shop(extensions: &str) -> Result<TestApp> {
 #[tokio::test]
 async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Result<()> {
     let programs = need::POSTGRES.path();
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &shop("pg_trgm")?).await?;
     fs::write(dev.directory().join("dump.sql"), DUMP)?;
     let import = ["service", "import", "shop"];
@@ -44,7 +44,7 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
         .success()?;
 
     let select = "SELECT round(latitude(place)), similarity('a', 'a') FROM shops";
-    let found = query(&url(&dev, "DATABASE_URL").await?, select).await;
+    let found = query(&database_url(&dev).await?, select).await;
     assert_eq!(found.as_deref(), Some("48|1"));
     let dangerous = shop("file_fdw")?;
     let validated = dev.pm(&["validate", dangerous.argument()?]).await?;

@@ -35,7 +35,7 @@ from Heroku
 #[tokio::test]
 async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
     require(&[need::POSTGRES, need::VENV]);
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let project = dev.directory().join("shop");
     fs::create_dir(&project)?;
     for (name, text) in [("Procfile", PROCFILE), ("requirements.txt", "")] {

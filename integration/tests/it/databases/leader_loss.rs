@@ -27,7 +27,7 @@ async fn crash(dev: &mut DevProcess) -> Result<()> {
 #[tokio::test]
 async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<()> {
     let server = servers::postgres().await?;
-    let mut dev = DevProcess::start().await?;
+    let mut dev = DevProcess::start_isolated().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
     let url = format!("postgresql://admin@127.0.0.1:{}/postgres", server.port);
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;

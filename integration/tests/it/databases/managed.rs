@@ -7,24 +7,12 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use testing::{need, require};
 
+use super::addresses::{database_url, managed_url, running, variable};
 use super::mysql;
 use super::writer::{Writer, query};
 use super::{COUNT_IN_MYSQL, COUNT_IN_POSTGRES, MYSQL, POSTGRES, application, piped, read};
 use crate::console;
 use crate::support::deploy;
-
-/// The instance of the application that runs.
-async fn running(dev: &DevProcess) -> Result<String> {
-    let instances = dev.instances("shop").await?;
-    let running = instances.iter().rfind(|instance| instance.pid.is_some());
-    Ok(running.context("the application runs")?.id.to_string())
-}
-
-pub(super) async fn url(dev: &DevProcess, variable: &str) -> Result<String> {
-    // A new instance would count one more start.
-    let exec = ["exec", &running(dev).await?, "--", "printenv", variable];
-    Ok(dev.pm(&exec).await?.success()?.stdout.trim().to_owned())
-}
 
 /// Kills the server of a service, as the kernel does it when memory is short.
 pub(super) async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
@@ -38,7 +26,7 @@ pub(super) async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
 #[tokio::test]
 async fn managed_server_keeps_acknowledged_writes() -> Result<()> {
     require(&[need::POSTGRES]);
-    let mut dev = DevProcess::start().await?;
+    let mut dev = DevProcess::start_isolated().await?;
     let shop = application(
         "shop",
         "paasmaker.service.managedpostgres",
@@ -46,7 +34,7 @@ async fn managed_server_keeps_acknowledged_writes() -> Result<()> {
     )?;
     deploy(&dev, &shop).await?;
     assert_eq!(read(&dev, "shop", "/count").await?, "1");
-    let url = url(&dev, "DATABASE_URL").await?;
+    let url = database_url(&dev).await?;
     let writer = Writer::start(&url).await?;
     writer.wait_for_writes(5).await?;
 
@@ -156,10 +144,10 @@ async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
 #[tokio::test]
 async fn rotated_password_stays_valid_until_no_process_uses_it() -> Result<()> {
     require(&[need::POSTGRES]);
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
     deploy(&dev, &shop).await?;
-    let old = url(&dev, "DATABASE_URL").await?;
+    let old = database_url(&dev).await?;
 
     deploy(&dev, &TestApp::site("blog", "ready")?).await?;
     let attach = ["service", "attach", "blog", "db", "--of", "shop"];
@@ -172,14 +160,15 @@ async fn rotated_password_stays_valid_until_no_process_uses_it() -> Result<()> {
         || async {
             let read = ["run", "blog", "--", "printenv", "DATABASE_URL"];
             let output = dev.pm(&read).await.ok()?.stdout;
-            query(output.trim(), "SELECT 1").await?;
-            (output.trim() != old).then_some(())
+            let shared = managed_url(&dev, "db.shop", output.trim()).await.ok()?;
+            query(&shared, "SELECT 1").await?;
+            (shared != old).then_some(())
         },
     )
     .await?;
     // It started once more, and what it made before is its own still.
     assert_eq!(read(&dev, "shop", "/count").await?, "2");
-    let new = url(&dev, "DATABASE_URL").await?;
+    let new = database_url(&dev).await?;
     assert_ne!(old, new);
     eventually("the old password counts no more", || async {
         query(&old, "SELECT 1").await.is_none().then_some(())
@@ -226,7 +215,7 @@ async fn keeps_triggers(dev: &DevProcess) -> Result<()> {
 
 /// The old password is good until no process has it; the server keeps both when it is started again.
 async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
-    let old = url(dev, "REDIS_URL").await?;
+    let old = variable(dev, "REDIS_URL").await?;
     let get = async |url: &str| {
         let get = ["run", "shop", "--", "redis-cli", "-u", url, "get", "key"];
         let output = dev.pm(&get).await.ok()?.stdout;
@@ -235,7 +224,7 @@ async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
     dev.pm(&["service", "rotate", "shop", "cache"])
         .await?
         .success()?;
-    let new = url(dev, "REDIS_URL").await?;
+    let new = variable(dev, "REDIS_URL").await?;
     assert_ne!(old, new);
     eventually("the old password counts no more", || async {
         match get(&old).await {
@@ -255,7 +244,7 @@ mod gate {
     #[tokio::test]
     async fn backups_are_made_and_restored() -> Result<()> {
         require(&[need::POSTGRES]);
-        let dev = DevProcess::start().await?;
+        let dev = DevProcess::start_isolated().await?;
         let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
         deploy(&dev, &shop).await?;
         let output = dev
@@ -264,7 +253,7 @@ mod gate {
             .success()?
             .stdout;
         assert!(output.contains("Made backup 1 of `db`"), "{output}");
-        let url = url(&dev, "DATABASE_URL").await?;
+        let url = database_url(&dev).await?;
         let changed = query(
             &url,
             "INSERT INTO starts DEFAULT VALUES; CREATE TABLE other (a int)",
@@ -297,7 +286,7 @@ mod gate {
     #[tokio::test]
     async fn mariadb_and_redis_run_in_the_cluster_too() -> Result<()> {
         require(&[need::MARIADB, need::REDIS]);
-        let dev = DevProcess::start().await?;
+        let dev = DevProcess::start_isolated().await?;
         let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;
         deploy(&dev, &shop).await?;
         assert_eq!(read(&dev, "shop", "/count").await?, "1");

@@ -47,7 +47,7 @@ async fn shell(dev: &DevProcess, line: &str) -> Result<String> {
 
 #[tokio::test]
 async fn backup_of_memory_mapped_files_is_consistent_across_all_writers() -> Result<()> {
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
     shell(&dev, "pm run shop --detach -- python3 counter.py command").await?;
     eventually("the command counts", async || {
@@ -92,7 +92,7 @@ async fn backup_of_memory_mapped_files_is_consistent_across_all_writers() -> Res
 #[tokio::test]
 async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
     require(&[need::ROOT]);
-    let mut dev = DevProcess::start().await?;
+    let mut dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
     let pid = dev
         .instances("shop")
@@ -135,7 +135,7 @@ async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
 #[tokio::test]
 async fn one_command_restores_a_database_and_files_together() -> Result<()> {
     require(&[need::REDIS]);
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
     let write = |word| {
         format!(

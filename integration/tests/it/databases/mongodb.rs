@@ -32,7 +32,7 @@ async fn notes(dev: &DevProcess, added: &str) -> Result<String> {
 async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
     require(&[need::ROOT, need::NFTABLES, need::PYMONGO]);
     let registry = Registry::serve(&need::MONGODB_IMAGE.path()).await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let mirror = format!("registry add docker.io --mirror {}", registry.host);
     pm(&dev, &mirror).await?.success()?;
     let mut shop = TestApp::server("shop", "ready")?;
@@ -87,7 +87,7 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
 async fn a_driver_in_a_new_project_gets_a_server() -> Result<()> {
     require(&[need::ROOT, need::NFTABLES, need::VENV]);
     let registry = Registry::serve(&need::MONGODB_IMAGE.path()).await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let mirror = format!("registry add docker.io --mirror {}", registry.host);
     pm(&dev, &mirror).await?.success()?;
     let procfile = "release: python notes.py first\nweb: python -m http.server $PORT";

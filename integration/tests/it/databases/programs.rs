@@ -25,7 +25,7 @@ esac
 
 #[tokio::test]
 async fn service_provided_by_a_program_can_be_shared_between_applications() -> Result<()> {
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let add = ["offer", "add", "search", "--program"];
     let absent = dev.pm(&add).await?.failure()?.stderr;
     assert!(

@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use integration::{DevProcess, eventually, lasts};
 use testing::{need, require};
 
-use super::managed::url;
+use super::addresses::database_url;
 use super::writer::{Writer, query};
 use super::{POSTGRES, application, bucket};
 use crate::support::deploy;
@@ -151,9 +151,9 @@ mod gate {
     #[tokio::test]
     async fn point_in_time_recovery_restores_a_dropped_table() -> Result<()> {
         require(&[need::POSTGRES]);
-        let dev = DevProcess::start().await?;
+        let dev = DevProcess::start_isolated().await?;
         deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
-        let url = url(&dev, "DATABASE_URL").await?;
+        let url = database_url(&dev).await?;
         dev.pm(&SCHEDULE).await?.success()?;
         wait_for_archive(&dev).await?;
         let first = Snapshot::between_writes(&url).await?;
@@ -193,10 +193,10 @@ mod soak {
     #[tokio::test]
     async fn recovery_from_a_bucket_is_exact_whenever_the_leader_dies() -> Result<()> {
         require(&[need::POSTGRES]);
-        let mut dev = DevProcess::start().await?;
+        let mut dev = DevProcess::start_isolated().await?;
         bucket::keep_backups(&dev).await?;
         deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
-        let url = url(&dev, "DATABASE_URL").await?;
+        let url = database_url(&dev).await?;
         dev.pm(&SCHEDULE).await?.success()?;
         wait_for_archive(&dev).await?;
 

@@ -7,6 +7,7 @@ use integration::{DevProcess, TestApp, eventually};
 use serde_json::Value;
 use tokio::process::Command;
 
+use super::addresses::managed_url;
 use super::{piped, servers};
 use crate::support::deploy;
 
@@ -52,12 +53,13 @@ impl Keys {
         let run = ["run", application, "--", "printenv", "PM_SERVICES"];
         let services: Value = serde_json::from_str(&dev.pm(&run).await?.success()?.stdout)?;
         let cache = &services["cache"];
-        let app_url = cache["url"].as_str().context("it has a URL")?.to_owned();
+        let app_url = cache["url"].as_str().context("it has a URL")?;
         let password = servers::PASSWORD.replace('\'', "%27").replace(' ', "%20");
         Ok(Self {
-            url: port.map_or(app_url, |port| {
-                format!("redis://default:{password}@127.0.0.1:{port}/0")
-            }),
+            url: match port {
+                Some(port) => format!("redis://default:{password}@127.0.0.1:{port}/0"),
+                None => managed_url(dev, &format!("cache.{application}"), app_url).await?,
+            },
             prefix: cache["prefix"].as_str().unwrap_or_default().to_owned(),
         })
     }
@@ -93,7 +95,7 @@ async fn with_redis(dev: &DevProcess, name: &str, plugin: &str) -> Result<()> {
 #[tokio::test]
 async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
     let server = servers::redis().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, OFFERED, "default").await?;
     with_redis(&dev, "shop", OFFERED).await?;
     with_redis(&dev, "blog", MANAGED).await?;

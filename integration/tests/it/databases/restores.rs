@@ -11,9 +11,9 @@ use serde_json::Value;
 use testing::rounds;
 use tokio::process::Command;
 
+use super::addresses::{local_url, variable};
 use super::backups::wait_tested;
 use super::gate::Gate;
-use super::managed::url;
 use super::servers::{self, PASSWORD, Server};
 use super::writer::Writer;
 use super::{MYSQL, POSTGRES, application, piped};
@@ -189,7 +189,7 @@ async fn import_in_chunks(dev: &DevProcess, gate: &Gate, step: usize) -> Result<
 
 /// An application behind a gate, with a backup and later changes.
 async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevProcess, Gate)> {
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let gate = Gate::to(server.port).await?;
     let config = dev.directory().join("config");
     servers::offer(&config, kind.plugin, ("admin", gate.port)).await?;
@@ -286,9 +286,8 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
     let live = kind.databases(server.port).await?.remove(0);
     let step = STEP.div_ceil(rounds(1, 1, 50));
     let mut kills = 0;
-    let url = url(&dev, "DATABASE_URL").await?;
     // Not through the gate, which counts the leader's messages.
-    let url = url.replace(&format!(":{}/", gate.port), &format!(":{}/", server.port));
+    let url = local_url(&variable(&dev, "DATABASE_URL").await?, server.port)?;
 
     for messages in (step.div_ceil(2)..).step_by(step) {
         let writer = Writer::start(&url).await?;

@@ -111,7 +111,7 @@ async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
 #[tokio::test]
 async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()> {
     let storage = Storage::start().await?;
-    let dev = DevProcess::start().await?;
+    let dev = DevProcess::start_isolated().await?;
     let output = storage.offer(&dev).await?.success()?.stdout;
     assert!(output.contains("S3 at http://127.0.0.1"), "{output}");
     let (shop, blog) = (

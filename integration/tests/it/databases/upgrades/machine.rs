@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 use testing::{need, require};
 
-use crate::databases::managed::url;
+use crate::databases::addresses::database_url;
 use crate::databases::writer::query;
 use crate::databases::{POSTGRES, application};
 use crate::full_disk::DataDisk;
@@ -70,6 +70,7 @@ impl Machine {
         let copied = copy.args(["-a", "/usr/lib/postgresql"]).arg(&programs);
         ensure!(copied.status()?.success(), "could not copy the programs");
         let mut dev = DevProcess::start_with(DevOptions {
+            isolated: true,
             postgres: Some(programs),
             ..DevOptions::default()
         })
@@ -84,7 +85,7 @@ impl Machine {
             dev.ready().await?;
         }
         deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
-        let url = url(&dev, "DATABASE_URL").await?;
+        let url = database_url(&dev).await?;
         query(&url, CONTENT).await.context("it takes the content")?;
         let server = dev.application("db.shop").await?.id;
         Ok(Self {
