@@ -86,7 +86,10 @@ fn add_volumes(draft: &mut Draft) {
     let mut volumes = std::mem::take(&mut draft.disks);
     volumes.sort();
     volumes.dedup();
-    if volumes.is_empty() {
+    // The cluster only searches the instances of a release that records its plan.
+    if volumes.is_empty() && draft.env.contains_key(common::suggestions::RULES) {
+        return draft.notice(format!("{FILE} has no VOLUME, so each deployment loses the files that the application writes, except for the SQLite databases and keys that the cluster finds"));
+    } else if volumes.is_empty() {
         let others = if draft.needs.image_databases.is_empty() {
             ""
         } else {

@@ -326,14 +326,19 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
-/// Adds the builds in subdirectories such as `frontend`. Their results may be committed, so a failure only warns.
-pub(crate) fn add_nested_assets(source: &Source<'_>, draft: &mut Draft) {
+/// Adds the assets of a project without a script `build`: the packages for its `postinstall`, and the builds in
+/// subdirectories such as `frontend`. The results of those builds may be committed, so their failure only warns.
+pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     let usual = pattern!(
         r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$"
     );
-    let has_own = package(source)
-        .and_then(Result::ok)
-        .is_some_and(|own| script(&own, "build").is_some());
+    let root = package(source).and_then(Result::ok).unwrap_or_default();
+    let has_own = script(&root, "build").is_some();
+    // Without dependencies, the script only sets up tools for development.
+    let installs = script(&root, "postinstall").is_some() && root.get("dependencies").is_some();
+    if installs && !has_own && source.follows(Rule::Postinstall) {
+        add_packages(source, draft);
+    }
     let files = source
         .paths
         .iter()

@@ -87,7 +87,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     if source.follows(Rule::Assets) {
         node::add_assets(source, draft);
-        node::add_nested_assets(source, draft);
+        node::add_other_assets(source, draft);
     }
     draft.build_as_declared();
     if facts.is_django && draft.has_no_processes() && draft.release.is_empty() {

@@ -6,9 +6,11 @@
 use common::launch::quoted;
 use serde_json::{Map, Value};
 
+use super::values::FIXED_KEY;
 use super::variables::is_remote;
 use super::{Survey, generate};
 use crate::languages::frameworks::SECRET_LENGTH;
+use crate::languages::python::server::managed_wsgi;
 use crate::needs::code::{Code, File, Match, expression};
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Command, Draft};
@@ -148,6 +150,13 @@ impl Settings {
             }
             return;
         };
+        // A variable that only other settings read does not replace this key.
+        if let Some((found, value)) = self.value("SECRET_KEY")
+            && value.starts_with(['"', '\''])
+            && found.is_unconditional()
+        {
+            draft.warn(format!("{} {FIXED_KEY}", found.file.path));
+        }
         if let Some(place) = debug {
             draft.notice(format!("{place} turns on debug mode, which would show code and settings to every visitor, so it is turned off here"));
         }
@@ -276,8 +285,10 @@ fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<Strin
     let named = survey
         .code
         .matches(pattern!(r#"DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+)"#));
+    let served = managed_wsgi(survey.source);
     let default = named.min_by_key(|found| {
         (
+            served.as_ref() != Some(&found.file.path),
             !found.file.path.ends_with("wsgi.py"),
             !found.file.path.ends_with("manage.py"),
         )

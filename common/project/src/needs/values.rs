@@ -12,6 +12,8 @@ use crate::plan::rules::Rule;
 
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;
+/// The warning that follows the name of a file with settings.
+pub(super) const FIXED_KEY: &str = "has a fixed SECRET_KEY, with which anyone who reads the code can forge a login: unless other settings replace it, read it from the variable SECRET_KEY";
 
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let (mut copied, mut unset) = (Vec::new(), Vec::new());
@@ -29,17 +31,15 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         .iter()
         .filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name))
     {
-        if draft.databases.iter().any(|db| db.env.contains_key(name)) {
+        let has_address = survey.source.follows(Rule::OwnAddresses)
+            && matches!(draft.env.get(name), Some(value) if value.starts_with("${{app."));
+        if has_address || draft.databases.iter().any(|db| db.env.contains_key(name)) {
             continue;
         }
         // These replace the values of a Dockerfile or a compose file, which are for a developer's machine.
         if is_own_secret(name, variable) {
-            generate(
-                survey.existing,
-                (name, SECRET_LENGTH),
-                &variable.place,
-                draft,
-            );
+            let secret = (name.as_str(), SECRET_LENGTH);
+            generate(survey.existing, secret, &variable.place, draft);
         } else if let Some(value) = for_production(survey, name, variable) {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.replace(name, value);
@@ -99,7 +99,7 @@ fn warn_about_fixed_key(survey: &Survey<'_>, variables: &Variables, draft: &mut 
         && !names.any(|name| name.ends_with("SECRET_KEY"))
         && let Some(file) = files.find(|file| file.text.lines().any(is_fixed))
     {
-        draft.warn(format!("{} has a fixed SECRET_KEY, with which anyone who reads the code can forge a login: unless other settings replace it, read it from the variable SECRET_KEY", file.path));
+        draft.warn(format!("{} {FIXED_KEY}", file.path));
     }
 }
 
@@ -172,6 +172,8 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
     );
     if pattern!(r"(^|_)(ALLOWED|TRUSTED)_HOSTS?$").is_match(name) {
         Some(listed("${{app.hostname}}"))
+    } else if name == "URL_HOST" && survey.source.follows(Rule::OwnAddresses) {
+        capture(local, sample).map(|path| format!("{URL}{path}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name)
     {
         let needs_origin = name.contains("CORS")

@@ -36,6 +36,8 @@ pub(crate) struct Draft {
     pub(crate) declared_build: Vec<Command>,
     /// That file.
     pub(crate) platform_file: Option<&'static str>,
+    /// The variables to which that file has given a value for all processes.
+    pub(crate) platform_variables: BTreeSet<String>,
     /// The files of other platforms that count, and the places of the restrictions of access that are carried over.
     pub(crate) used: BTreeSet<String>,
     /// The key that restricts access to each declared type. Types that are not declared get that of `web`.

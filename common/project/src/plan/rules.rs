@@ -57,6 +57,7 @@ pub(crate) enum Rule {
     /// A variable whose default is a constant with a web address does not get a database's URL.
     KeepWebAddresses,
     /// More files and keys of other platforms are read. A broken file or a lost restriction of access is refused.
+    /// `app.json` neither replaces the values of another platform's file, nor turns off the checks of certificates.
     WholeDeclarations,
     /// Variables such as `NODE_VERSION`, and the tables of `mise.toml`, declare versions.
     VersionVariables,
@@ -66,6 +67,7 @@ pub(crate) enum Rule {
     PostgresClients,
     /// The application in `wsgi.py` may have any name, and a start that runs a migration script needs no other.
     /// Gunicorn serves a Flask application that a script only imports and runs.
+    /// Django's server and settings come from the package that `manage.py` names.
     OwnStart,
     /// For an image, Django's `base.py` is read if the project lacks the settings that it names.
     SharedSettings,
@@ -79,6 +81,10 @@ pub(crate) enum Rule {
     LdapHeaders,
     /// A debug switch that a function such as `strtobool` parses is not turned off with an empty value.
     SwitchParsers,
+    /// `URL_HOST`, and a sample address at Heroku, become the application's address.
+    OwnAddresses,
+    /// A Python project gets its JavaScript packages if it has a script `postinstall`.
+    Postinstall,
 }
 
 impl Rule {
@@ -118,6 +124,8 @@ impl Rule {
             | Self::SwitchParsers
             | Self::VariableHelpers
             | Self::LdapHeaders
+            | Self::OwnAddresses
+            | Self::Postinstall
             | Self::VersionVariables => Generation::Third,
         }
     }

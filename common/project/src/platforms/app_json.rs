@@ -2,7 +2,7 @@
 
 use common::manifest::service::REDIS;
 
-use crate::languages::frameworks::SECRET_LENGTH;
+use crate::languages::frameworks::{SECRET_LENGTH, URL};
 use crate::languages::python::settings_with;
 use crate::plan::draft::database::Database;
 use crate::plan::draft::{Draft, label};
@@ -11,6 +11,10 @@ use crate::platforms::document::Declaration;
 use crate::{Source, needs};
 
 pub(crate) const FILE: &str = "app.json";
+/// Variables that turn off all checks of certificates if they are 0. Heroku's Redis has a self-signed certificate.
+const TLS_SWITCHES: [&str; 2] = ["NODE_TLS_REJECT_UNAUTHORIZED", "PYTHONHTTPSVERIFY"];
+/// The words in the names of variables for an application's own address, unlike `PAYMENTS_URL`.
+const ADDRESS_WORDS: &str = "APP BASE DOMAIN HOST HOSTNAME NAME PUBLIC ROOT SERVER SITE URL";
 
 /// Adds the content of the file, if it exists.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
@@ -44,6 +48,7 @@ fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 
 /// Adds the variables of `env`.
 fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
+    let is_secondary = source.follows(Rule::WholeDeclarations);
     let env = root.get("env").filter(|env| !env.is_item);
     for variable in env.into_iter().flat_map(|env| &env.children) {
         let (name, place) = (&variable.key, &variable.place);
@@ -54,6 +59,9 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
             && variable.text("generator") == Some("secret")
         {
             needs::generate(existing, (name, SECRET_LENGTH), place, draft);
+        } else if is_secondary && draft.platform_variables.contains(name) {
+            let file = draft.platform_file.unwrap_or_default();
+            draft.notice(format!("{place}: `{name}` has the value from {file}"));
         } else if let Some(existing) = source.existing
             && source.follows(Rule::DeclaredVariables)
             && value.is_none_or(str::is_empty)
@@ -64,11 +72,33 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
                 draft.needs.required.insert(name.clone(), place.clone());
             }
         } else if let Some(value) = value {
-            draft.set(name, value);
+            add_value(source, variable, value, draft);
         } else {
             draft.warn(format!("{place}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value"));
         }
     }
+}
+
+/// Sets a variable, and corrects or reports a value that only suits Heroku.
+fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &mut Draft) {
+    let (name, place) = (variable.key.as_str(), &variable.place);
+    if TLS_SWITCHES.contains(&name) && value == "0" {
+        let risk = format!("{place}: `{name}=0` turns off the checks of TLS certificates");
+        if source.follows(Rule::WholeDeclarations) {
+            return draft.notice(format!("{risk}, so it is left out"));
+        }
+        draft.warn(format!("{risk}: remove it"));
+    } else if let Some((start, path)) = value.split_once(".herokuapp.com") {
+        let is_known = |word: &str| ADDRESS_WORDS.split(' ').any(|known| known == word);
+        if source.follows(Rule::OwnAddresses) && name.split('_').all(is_known) {
+            let is_url = start.contains("://");
+            let address = if is_url { URL } else { "${{app.hostname}}" };
+            draft.guess(place, &format!("{name} has the application's address"));
+            return draft.set(name, format!("{address}{path}"));
+        }
+        draft.warn(format!("{place}: `{name}` has an address at Heroku: if that is a sample, run `pm env set APP {name}`"));
+    }
+    draft.set(name, value);
 }
 
 /// Add-ons are written `heroku-postgresql:essential-0`, or `{"plan": …, "as": "PREFIX"}`.
@@ -104,11 +134,8 @@ fn add_addons(root: &Declaration, draft: &mut Draft) {
             database.set(&format!("{prefix}_{ending}"), "{url}");
         }
         // A compose file may have named the same database.
-        match draft
-            .databases
-            .iter_mut()
-            .find(|other| other.plugin == plugin && !other.reason.starts_with(FILE))
-        {
+        let mut others = draft.databases.iter_mut();
+        match others.find(|other| other.plugin == plugin && !other.reason.starts_with(FILE)) {
             Some(same) => {
                 same.env.extend(database.env);
                 same.is_used = true;

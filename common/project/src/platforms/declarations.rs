@@ -35,7 +35,11 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     for (file, read, rule) in PLATFORMS {
         if source.has(file) && rule.is_none_or(|rule| source.follows(rule)) {
             draft.platform_file = Some(file);
+            let before = draft.env.clone();
             Declaration::apply(source, file, read, draft);
+            let mut declared = draft.env.clone();
+            declared.retain(|name, value| before.get(name) != Some(&*value));
+            draft.platform_variables = declared.into_keys().collect();
             break;
         }
     }

@@ -80,30 +80,39 @@ fn launcher(source: &Source<'_>, module: &str) -> Option<WebServer> {
     is_launcher.then(|| WebServer::own(format!("python {}", quoted(&script)), &script))
 }
 
+/// The `wsgi.py` next to the settings that `manage.py` names, or next to their package.
+pub(crate) fn managed_wsgi(source: &Source<'_>) -> Option<String> {
+    let text = source.text("manage.py")?;
+    let (_, rest) = text.split_once("DJANGO_SETTINGS_MODULE")?;
+    let settings = rest.split(['"', '\'']).nth(2)?.replace('.', "/");
+    let ends = settings.rmatch_indices('/').take(2);
+    ends.map(|(end, _)| format!("{}/wsgi.py", settings.split_at(end).0))
+        .find(|path| source.follows(Rule::OwnStart) && source.has(path))
+}
+
 /// The server of a Django project, which may be in a directory such as `src`.
 pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
-    let mut files = source.paths.iter().filter_map(|path| {
-        let (top, project) = pattern!(r"^(|\w+/)([^/.]+)/wsgi\.py$")
-            .captures(path)
-            .map(|found| found.extract::<2>().1.into())?;
+    let files = source.paths.iter().filter_map(|path| {
+        let found = pattern!(r"^(|\w+/)[^/.]+/wsgi\.py$").captures(path)?;
+        let top = found.get(1)?.as_str();
         let is_project = source.has(&format!("{top}manage.py"))
             && (top.is_empty() || source.follows(Rule::Frameworks));
-        is_project.then_some((path, top, project))
+        is_project.then_some((path, top))
     });
-    let (path, top, project): (_, &str, &str) = files
-        .clone()
-        .find(|(_, top, _): &(_, &str, _)| top.is_empty())
-        .or_else(|| files.next())?;
+    let managed = managed_wsgi(source);
+    let preferred = managed.iter().map(|path| (path, ""));
+    let (path, top) = preferred
+        .chain(files)
+        .min_by_key(|(_, top)| !top.is_empty())?;
+    let module = path.strip_prefix(top)?.strip_suffix(".py")?;
+    let target = quoted(&module.replace('/', "."));
     let option = if top.is_empty() {
         String::new()
     } else {
         format!("--pythonpath {top} ")
     };
     Some(WebServer {
-        command: WSGI.replace(
-            "{app}",
-            &format!("{option}{}", quoted(&format!("{project}.wsgi"))),
-        ),
+        command: WSGI.replace("{app}", &format!("{option}{target}")),
         package: "gunicorn",
         reason: path.clone(),
     })

@@ -1,8 +1,9 @@
 //! Projects that connect, migrate and start in their own way.
 
-use project::{Existing, Generation};
+use project::{Approach, Existing, Generation};
 
 use super::{FLASK, Files, assert_has, check, django, plan_for};
+use crate::projects::detect_with;
 
 #[track_caller]
 fn check_deployed(files: &Files<'_>, expected: &[&str]) {
@@ -153,4 +154,125 @@ orders = sqlite3.connect(os.path.join(TEMP_DIR, 'orders.db'))
 
     check(&files, &["store.py:2 puts a database in", "!stores data"]);
     check_deployed(&files, &["stores data in `shop/orders.db`"]);
+}
+
+fn with_app_json(text: &str) -> Vec<(&str, &str)> {
+    vec![
+        ("requirements.txt", "flask"),
+        ("app.py", FLASK),
+        ("app.json", text),
+    ]
+}
+
+#[test]
+fn app_json_does_not_replace_the_values_of_another_platform() {
+    let mut files = with_app_json(r#"{"env": {"COLOR": "crimson", "SHAPE": "oval"}}"#);
+    let render = "services:\n- type: web\n  envVars:\n  - {key: COLOR, value: indigo}\n";
+    files.push(("render.yaml", render));
+
+    check(
+        &files,
+        &["indigo", "oval", "!crimson", "value from render.yaml"],
+    );
+    check_deployed(&files, &["crimson", "!indigo"]);
+}
+
+#[test]
+fn app_json_does_not_turn_off_the_checks_of_certificates() {
+    let files = with_app_json(r#"{"env": {"NODE_TLS_REJECT_UNAUTHORIZED": "0"}}"#);
+
+    check(&files, &["so it is left out", "!UNAUTHORIZED:"]);
+    check_deployed(&files, &["certificates: remove it", "UNAUTHORIZED:"]);
+}
+
+#[test]
+fn address_at_heroku_is_replaced_or_reported() {
+    for (name, value, expected) in [
+        ("SERVER_URL", "a.herokuapp.com", "${{app.hostname}}"),
+        ("SITE_URL", "https://a.herokuapp.com/b", "${{app.url}}/b"),
+        ("PAYMENTS_URL", "a.herokuapp.com", "an address at Heroku"),
+    ] {
+        let text = format!(r#"{{"env": {{"{name}": "{value}"}}}}"#);
+        let code = format!("address = os.getenv('{name}')\n");
+        let mut files = with_app_json(&text);
+
+        check_deployed(&files, &[value, "an address at Heroku"]);
+        files.push(("links.py", &code));
+        check(&files, &[expected]);
+    }
+}
+
+#[test]
+fn url_host_with_a_local_url_gets_the_address() {
+    let settings = "LINKS = os.getenv('URL_HOST', 'http://localhost:7000')\n";
+    let files = django("Django", settings);
+
+    check(&files, &["URL_HOST is `${{app.url}}`"]);
+    check_deployed(&files, &["!URL_HOST is"]);
+}
+
+#[test]
+fn server_and_settings_come_from_the_same_django_project() {
+    let entry = |package: &str| {
+        format!(
+            "import django\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', '{package}.settings')\n"
+        )
+    };
+    let (shop, kiosk) = (entry("shop.conf"), entry("kiosk.conf"));
+    let files = [
+        ("requirements.txt", "Django"),
+        ("manage.py", &shop),
+        ("kiosk/manage.py", &kiosk),
+        ("kiosk/conf/wsgi.py", &kiosk),
+        (
+            "kiosk/conf/settings.py",
+            "SECRET_KEY = os.getenv('KIOSK_SECRET_KEY')\n",
+        ),
+        ("shop/conf/wsgi.py", &shop),
+        ("shop/conf/settings.py", "SECRET_KEY = 'swordfish'\n"),
+    ];
+
+    check(
+        &files,
+        &[
+            "shop.conf.wsgi",
+            "shop.conf.settings_paasmaker",
+            "shop/conf/settings.py has a fixed SECRET_KEY",
+        ],
+    );
+    check_deployed(&files, &["--pythonpath kiosk/"]);
+}
+
+#[test]
+fn postinstall_of_a_python_project_gets_its_packages() {
+    for (key, expected) in [
+        ("dependencies", "npm install"),
+        ("devDependencies", "!npm install"),
+    ] {
+        let package =
+            format!(r#"{{"{key}": {{"icons": "1"}}, "scripts": {{"postinstall": "sh link.sh"}}}}"#);
+        let files = [
+            ("requirements.txt", "flask"),
+            ("app.py", FLASK),
+            ("package.json", &package),
+        ];
+
+        check(&files, &[expected, "gunicorn"]);
+        check_deployed(&files, &["!npm install"]);
+    }
+}
+
+#[test]
+fn notice_about_a_missing_volume_says_that_databases_stay() {
+    let files = [("Dockerfile", "FROM busybox\nEXPOSE 80\nCMD httpd -f\n")];
+
+    let found = detect_with(
+        &files,
+        &[],
+        Approach::Dockerfile,
+        Some(&Existing::default()),
+    )
+    .unwrap();
+
+    assert_has(&found.notices().join("\n"), &["except for the SQLite"]);
 }
