@@ -53,6 +53,7 @@ pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
         missing_package,
         foreign_registry,
         own_code,
+        missing_header,
     ];
     rules.iter().find_map(|rule| rule(failed))
 }
@@ -169,7 +170,7 @@ fn missing_table(failed: &Failed<'_>) -> Option<String> {
     let remedy = if failed.output.contains("django.db.utils") {
         "run `python manage.py makemigrations` and commit the result; code that runs on import must not query tables"
     } else {
-        "add the command that creates the tables to a Procfile, as `release: COMMAND`"
+        "add the command that creates the tables to the `release:` line of a Procfile; if a release command should have created them, check its output and which database it uses"
     };
     Some(format!("the table `{table}` does not exist: {remedy}"))
 }
@@ -249,4 +250,11 @@ fn own_code(failed: &Failed<'_>) -> Option<String> {
     Some(format!(
         "the project's own code does not compile: fix {place}"
     ))
+}
+
+fn missing_header(failed: &Failed<'_>) -> Option<String> {
+    let (before, _) = failed.output.rsplit_once(".h: No such file")?;
+    let (_, header) = before.lines().last()?.split_once("fatal error: ")?;
+    // Packages that are too old for their Python ask for this header, which no Debian package adds.
+    (header != "longintrepr").then(|| format!("the C header `{header:.80}.h` is missing: name its Debian package, which usually ends with `-dev`, in a file `Aptfile`, or in your manifest or Dockerfile if you deploy with one"))
 }

@@ -214,6 +214,15 @@ pub(crate) fn may_be_ours(path: &Path) -> bool {
     path.exists() && (entries.is_empty() || keys.any(|key| KEYS.contains(&key.as_str())))
 }
 
+/// The line above the plan of a project that is deployed without a manifest.
+pub(crate) fn plan_heading(directory: &Path) -> &'static str {
+    let path = directory.join(MANIFEST_FILE);
+    if path.exists() && !may_be_ours(&path) {
+        return "manifest.yml belongs to another tool, so the settings come from the project's other files:";
+    }
+    "no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):"
+}
+
 /// A file with a similar name, such as `Manifest.yml` or `manifest.yml.txt`.
 fn similar_file(directory: &Path) -> Option<String> {
     let entries = fs::read_dir(directory).ok()?;
@@ -321,6 +330,16 @@ instances: []
         for text in ["", "a: [", "Instances: []", "applications: []"] {
             assert!(!is_recognized(MANIFEST_FILE, text), "{text}");
         }
+    }
+
+    #[test]
+    fn heading_of_the_plan_names_a_skipped_manifest() {
+        let directory = directory(&[]);
+        assert!(plan_heading(directory.path()).starts_with("no manifest.yml"));
+
+        fs::write(directory.path().join(MANIFEST_FILE), "bot: a\n").unwrap();
+
+        assert!(plan_heading(directory.path()).contains("another tool"));
     }
 
     #[test]

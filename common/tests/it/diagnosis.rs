@@ -123,3 +123,21 @@ fn page_needs_its_style_sheets_and_scripts() {
     assert_eq!(links.base.as_deref(), Some("/shop/"));
     assert_eq!(links.files, ["a.css?v=1&w=2", "b.js"]);
 }
+
+#[test]
+fn missing_header_leads_to_the_aptfile() {
+    let missing = |start: &str| advice(&format!("{start}.h: No such file or directory"), &[]);
+
+    let hint = missing("scan.c:3:10: fatal error: sane/sane").unwrap();
+
+    assert!(hint.contains("`sane/sane.h`") && hint.contains("Aptfile"));
+    assert_eq!(missing("old.c:1:1: fatal error: longintrepr"), None);
+    assert_eq!(missing("fatal error: other\ncat: notes"), None);
+}
+
+#[test]
+fn advice_for_a_missing_table_allows_for_a_release_command() {
+    let hint = advice("no such table: orders", &[]).unwrap();
+
+    assert!(hint.contains("if a release command should have created them"));
+}

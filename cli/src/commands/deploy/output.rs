@@ -3,6 +3,7 @@
 use common::api::stories::{JobStory, NextStep};
 use common::id::{ApplicationName, JobId, VersionNumber};
 use common::manifest::Notice;
+use common::plan::PlanTopic;
 use common::revision::Revision;
 use serde::Serialize;
 
@@ -75,9 +76,33 @@ pub(super) fn human(deployed: &DeployOutput) -> String {
         );
     }
     let mut text = format!("Deployed release {version} of `{application}`.\n");
-    for url in &deployed.urls {
-        text.push_str(url);
-        text.push('\n');
+    let mut findings = deployed.story.findings.iter();
+    if findings.any(|item| item.topic == Some(PlanTopic::Start)) {
+        text.push_str("But its first page responds with a server error: see the warning above.\n");
     }
+    text.extend(deployed.urls.iter().flat_map(|url| [url.as_str(), "\n"]));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use common::plan::PlanItem;
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn result_says_that_the_first_page_fails() {
+        let name: ApplicationName = from_value(json!("shop")).unwrap();
+        let mut deployed = DeployOutput::new(&name, from_value(json!(1)).unwrap());
+        deployed.job = from_value(json!(1)).unwrap();
+
+        for topic in [None, Some(PlanTopic::Start)] {
+            let mut warning = PlanItem::warning("a finding");
+            warning.topic = topic;
+            deployed.story.findings = vec![warning];
+
+            assert_eq!(human(&deployed).contains("server error"), topic.is_some());
+        }
+    }
 }

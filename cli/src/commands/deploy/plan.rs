@@ -16,7 +16,7 @@ use super::recognition::{ClusterSupport, fit_runtimes};
 use super::{Deployment, Skip, needs, settings};
 use crate::connection::Connection;
 use crate::error::CommandResult;
-use crate::projects::manifest::{Manifest, notice_item};
+use crate::projects::manifest::{Manifest, notice_item, plan_heading};
 use crate::projects::origin::Project;
 
 /// The decisions of `pm` about a deployment.
@@ -84,7 +84,7 @@ impl Plan {
             )));
         }
         if manifest.is_recognized() {
-            connection.inform("no manifest.yml, so the settings come from the project's own files (`pm init` writes them to a manifest):");
+            connection.inform(plan_heading(directory));
         }
         items.iter().for_each(|item| connection.progress.item(item));
 

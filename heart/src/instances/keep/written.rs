@@ -17,19 +17,17 @@ use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{descriptor_path, open_below};
 
 /// Caches: directories whose files programs can make again.
-const DISPOSABLE: [&str; 17] = [
+const DISPOSABLE: [&str; 15] = [
     "__pycache__",
     "node_modules",
     "cache",
     "caches",
     ".bundle",
-    ".cache",
     ".composer",
     ".gunicorn",
     ".next",
     ".npm",
     ".nuxt",
-    ".parcel-cache",
     ".pki",
     ".svelte-kit",
     ".turbo",
@@ -206,7 +204,9 @@ pub(super) fn walk(
 
 /// True for a directory of an image's system, or one whose files programs can make again.
 pub(super) fn is_disposable(directory: &WorkDirectory, path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_ascii_lowercase();
     is_one_of(path.file_name(), &DISPOSABLE)
+        || name.as_bytes().starts_with(b".") && name.as_bytes().ends_with(b"cache")
         || directory.has_image() && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES)
 }
 
@@ -398,6 +398,19 @@ fn has_file(root: &Path, path: &Path, depth: u32, matches: &dyn Fn(&Path) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hidden_caches_are_not_data() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = WorkDirectory::at(root.path().to_owned());
+
+        for path in [".cache", "static/.webassets-cache", ".Mypy_Cache"] {
+            assert!(is_disposable(&directory, Path::new(path)), "{path}");
+        }
+        for path in ["geocache", ".data"] {
+            assert!(!is_disposable(&directory, Path::new(path)), "{path}");
+        }
+    }
 
     #[test]
     fn build_output_is_not_data_but_uploads_next_to_it_are() {
