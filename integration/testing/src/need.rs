@@ -49,6 +49,7 @@ programs! {
     OATHTOOL: "oathtool" from "oathtool",
     PEBBLE: "pebble" from "pebble",
     PROMETHEUS: "prometheus" from "prometheus",
+    QEMU: "qemu-system-x86_64" from "qemu-system-x86",
     REDIS: "redis-server" from "redis-server",
     REGISTRY: "docker-registry" from "docker-registry",
     SLOWHTTPTEST: "slowhttptest" from "slowhttptest",
@@ -141,6 +142,12 @@ pub const DEBIAN_13_SERVER: Need = new(
     "an empty server with Debian 13",
     "scripts/install-test-tools --soak",
     || cached("server-trixie"),
+);
+/// The root file system and the kernel of a virtual machine with Debian 13.
+pub const VIRTUAL_SERVER: Need = new(
+    "a virtual server with Debian 13",
+    "scripts/install-test-tools --soak",
+    || cached("virtual-trixie"),
 );
 /// The programs of a server with buckets, accounts and DNS zones.
 pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));

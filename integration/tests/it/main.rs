@@ -125,6 +125,8 @@ mod toolchains;
 #[cfg(test)]
 mod typing;
 #[cfg(test)]
+mod virtual_server;
+#[cfg(test)]
 mod visitor_health;
 #[cfg(test)]
 mod visitors;
