@@ -389,6 +389,9 @@ pub struct HeartReport {
     /// The newer patch releases of its instances' toolchains.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub newer_tools: Vec<NewerTool>,
+    /// The updates that its system needs; none if the heart does not look for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system: Option<SystemUpdates>,
     /// The instances whose queue of connections was full in the last seconds.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub overloaded: BTreeSet<InstanceId>,
@@ -415,6 +418,18 @@ pub struct NewerTool {
     pub version: String,
     /// The newer version.
     pub newer: String,
+}
+
+/// The updates that a node's system needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SystemUpdates {
+    /// The number of packages with a security update; none if the package manager could not tell.
+    pub packages: Option<usize>,
+    /// True if the package manager is dnf, and not apt.
+    pub uses_dnf: bool,
+    /// The reason why a reboot is due.
+    pub reboot: Option<String>,
 }
 
 /// The program of a managed server, if it is missing on the server's node.

@@ -5,7 +5,7 @@ mod advisories;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use self::advisories::{ENDED, HOLES};
+use self::advisories::{CURRENT, ENDED, HOLES};
 use crate::id::ApplicationName;
 use crate::time::{Span, Timestamp};
 
@@ -75,6 +75,15 @@ impl RecipeVersion {
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
         numbers(&self.version) > numbers(&other.version)
+    }
+
+    /// The version in the catalog of `pm`, if that is newer.
+    #[must_use]
+    pub fn newer_built_in(&self) -> Option<&'static str> {
+        let (_, current) = CURRENT
+            .into_iter()
+            .find(|(name, _)| self.name.as_str() == *name)?;
+        (numbers(current) > numbers(&self.version)).then_some(current)
     }
 
     /// The sentence about a known hole through which strangers get in.

@@ -80,7 +80,7 @@ impl OpenTools {
 }
 
 /// A tool of a release.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ToolView {
     /// The name of the tool, as under `tools` in a manifest.
     pub name: String,
@@ -97,9 +97,22 @@ pub struct ToolView {
     /// A newer patch release that the release's request allows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newer: Option<String>,
+    /// The command that upgrades it, if it is the program of a managed server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade_command: Option<String>,
 }
 
 impl ToolView {
+    /// The advice for a version that has ended, if the project allows no later series.
+    #[must_use]
+    pub fn pin_advice(&self) -> Option<String> {
+        let (tool, wanted) = (Tool::find(&self.name)?, &self.wanted);
+        let mut newest = tool.default_series.map_or(vec![u32::MAX], range::numbers);
+        newest.extend([u32::MAX; 2]);
+        (self.has_ended && !tool.allows(wanted, &newest))
+            .then(|| format!("the project asks for `{wanted}`, so change that and deploy"))
+    }
+
     /// The reason to update it, if there is one.
     #[must_use]
     pub fn concern(&self) -> Option<String> {

@@ -15,3 +15,4 @@ pub mod processes;
 pub(crate) mod removal;
 pub mod software;
 pub(crate) mod tools;
+pub(crate) mod updates;

@@ -28,6 +28,7 @@ use crate::config::{self, Config};
 use crate::crash_point::Crash;
 use crate::http;
 use crate::instances::adopt;
+use crate::instances::disk::DiskGuard;
 use crate::instances::execute::{Executor, Stage, Supervision};
 use crate::instances::keep_lease::LeaseKeeper;
 use crate::instances::local::journal::{self, Journal};
@@ -233,6 +234,7 @@ impl Observations {
             firewall_failure: executor.firewall.failure(),
             assignments: self.assignments.clone(),
             newer_tools: crate::toolchains::watch_updates(executor, self.assignments.clone()),
+            system: crate::machine::updates::watch_system(&config.data_dir),
             log_drains: watch::Sender::default(),
         }
     }
@@ -317,6 +319,11 @@ impl Tasks {
         let assignments = || self.main_loop.assignments.clone();
         let stop = || self.stopping.clone();
         let drain_reports = self.reporter.log_drains.clone();
+        let disk_guard = DiskGuard {
+            executor: self.executor.clone(),
+            assignments: assignments(),
+            snapshot: self.reporter.snapshot.clone(),
+        };
         let mut tasks = JoinSet::from_iter([
             boxed(keeper.follow(stop())),
             boxed(LogDrains::new(directories(), assignments(), drain_reports).run(stop())),
@@ -324,6 +331,7 @@ impl Tasks {
             boxed(self.reporter.run()),
             boxed(self.monitor.run()),
             boxed(memory::guard(self.executor.clone())),
+            boxed(disk_guard.run()),
             boxed(keep::retained::enforce_limits(directories(), stop())),
             boxed(instance_logs::enforce_limits(
                 directories(),

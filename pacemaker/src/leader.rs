@@ -39,6 +39,8 @@ use crate::monitoring::metrics::{Metrics, NodeReportLabel};
 
 /// The longest time between two passes of a leader, and so how precisely it notices silent nodes.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two counts of what is out of date, which read every application.
+const OUTDATED_INTERVAL: Duration = Duration::from_secs(15);
 /// The most reports that wait for the loop: two roles of a thousand nodes. Beyond that, their senders wait.
 const INBOX_LENGTH: usize = 2_048;
 /// The most reports to take before the next pass, so that a flood of them does not delay it.
@@ -225,6 +227,7 @@ impl LeaderLoop {
         let mut observe_timer = host::aligned_ticker(TICK_INTERVAL);
         let mut probe_timer = host::aligned_ticker(probe::CHECK_INTERVAL);
         let mut reach_timer = host::aligned_ticker(reach_checks::INTERVAL);
+        let mut outdated_timer = host::aligned_ticker(OUTDATED_INTERVAL);
         let mut deadline = None;
         let mut last_pass = Instant::now();
         loop {
@@ -261,6 +264,7 @@ impl LeaderLoop {
                     self.reach_checker.request_checks(&self.replica, &self.reports.reports);
                     false
                 }
+                _ = outdated_timer.tick() => self.count_outdated(),
                 // This comes before the changes, which never end under load.
                 _ = observe_timer.tick() => {
                     self.observe();
@@ -402,6 +406,21 @@ impl LeaderLoop {
         }
         self.is_refused = false;
         None
+    }
+
+    /// Sets the metric of what is out of date. Returns false, because no pass is due.
+    fn count_outdated(&self) -> bool {
+        let (reports, now) = (&self.reports.reports, self.replica.now());
+        let count = match self.leadership {
+            Some(_) => self
+                .replica
+                .read(|state| state.outdated(reports, now).len()),
+            None => 0,
+        };
+        self.metrics
+            .outdated
+            .set(i64::try_from(count).unwrap_or(i64::MAX));
+        false
     }
 
     fn observe(&self) {

@@ -12,7 +12,7 @@ use common::instance::{InstanceGoal, InstanceState};
 use common::manifest::service::servers;
 use common::size::ByteSize;
 use common::text::typed;
-use common::toolchain::{Tool, ToolView, range};
+use common::toolchain::{Tool, ToolView};
 use host::printable;
 use serde::Serialize;
 
@@ -339,25 +339,13 @@ fn tools(view: &ApplicationView) -> String {
 fn update_advice(view: &ApplicationView, used: &ToolView) -> String {
     let tool = Tool::find(&used.name);
     if tool.is_some_and(|tool| servers().any(|server| tool.runtime == Some(server.runtime))) {
-        return "`pm service upgrade` updates it".to_owned();
+        // Older clusters do not send the command.
+        let command = used.upgrade_command.as_deref();
+        return format!("`{}` updates it", command.unwrap_or("pm service upgrade"));
     }
-    let allows_later = |tool: &Tool| {
-        let current = tool
-            .default_series
-            .map(range::numbers)
-            .unwrap_or_else(|| vec![u32::MAX]);
-        tool.allows(&used.wanted, &[current.as_slice(), &[u32::MAX; 2]].concat())
-    };
-    if used.has_ended && !tool.is_some_and(allows_later) {
-        return format!(
-            "the project asks for `{}`, so change that and deploy",
-            used.wanted
-        );
-    }
-    format!(
-        "`pm deploy --update-tools {}` updates it",
-        typed_application(view)
-    )
+    let application = typed_application(view);
+    used.pin_advice()
+        .unwrap_or_else(|| format!("`pm deploy --update-tools {application}` updates it"))
 }
 
 /// `last_output` is the last output of instances that are gone.

@@ -38,15 +38,3 @@ pub enum OutdatedKind {
     /// A language or package manager of an application.
     Toolchain,
 }
-
-/// The updates that a node's system needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct SystemUpdates {
-    /// The number of packages with a security update; none if the package manager could not tell.
-    pub packages: Option<usize>,
-    /// True if the package manager is dnf, and not apt.
-    pub uses_dnf: bool,
-    /// The reason why a reboot is due.
-    pub reboot: Option<String>,
-}

@@ -25,3 +25,17 @@ pub(super) const ENDED: [(&str, &str, &str); 3] = [
     ("mediawiki", "1.39", "2025-12-31"),
     ("redmine", "5.0", "2025-09-21"),
 ];
+
+/// The version of each recipe in `manifests/catalog`. A test of `pm install` keeps the two equal.
+pub(super) const CURRENT: [(&str, &str); 10] = [
+    ("bugsink", "2.6.2"),
+    ("changedetection", "0.71.3"),
+    ("gitea", "28.4.0"),
+    ("mediawiki", "1.43"),
+    ("node-red", "5.0.7"),
+    ("radicale", "3.9.4"),
+    ("redmine", "6.1"),
+    ("synapse", "1.163.2"),
+    ("verdaccio", "6.10.4"),
+    ("wordpress", "6.8"),
+];

@@ -52,6 +52,8 @@ pub(crate) struct Reporter {
     pub(crate) assignments: Assignments,
     /// The newer patch releases of the toolchains in use.
     pub(crate) newer_tools: watch::Receiver<Vec<common::assignment::NewerTool>>,
+    /// The updates that the system needs.
+    pub(crate) system: watch::Receiver<Option<common::assignment::SystemUpdates>>,
     /// The status of each log drain, which the task of the drains updates.
     pub(crate) log_drains: watch::Sender<DrainStatuses>,
 }
@@ -117,6 +119,7 @@ impl Reporter {
                     isolation: Some(self.isolation.clone()),
                     missing_programs: missing.borrow().clone(),
                     newer_tools: self.newer_tools.borrow().clone(),
+                    system: self.system.borrow().clone(),
                     log_drains: self.log_drains.borrow().clone(),
                     protocol: ProtocolVersion::CURRENT,
                 }),

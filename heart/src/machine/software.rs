@@ -70,7 +70,8 @@ pub fn install(names: &[String]) -> io::Result<Vec<String>> {
     }
 }
 
-fn manager() -> Option<&'static str> {
+/// The program of the system's package manager.
+pub(super) fn manager() -> Option<&'static str> {
     ["apt-get", "dnf"]
         .into_iter()
         .find(|name| find_tool(name).is_some())

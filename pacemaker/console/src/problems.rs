@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use common::api::NoQuery;
 use common::api::cluster::STATUS;
+use common::api::{ClusterStatus, NoQuery};
 use common::rights::UserRole;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -17,25 +17,30 @@ const NEWEST: Duration = Duration::from_secs(2);
 
 /// The last result, and its time.
 #[derive(Debug, Default)]
-pub struct Problems(Mutex<Option<(Instant, Vec<String>)>>);
+pub struct Problems(Mutex<Option<(Instant, Option<ClusterStatus>)>>);
 
 /// The problems, if the visitor may see them.
 pub(crate) async fn load(visitor: &Visitor) -> Vec<String> {
+    let status = load_status(visitor).await;
+    status.map_or_else(Vec::new, |status| status.problems)
+}
+
+/// The whole status, if the visitor may see it.
+pub(crate) async fn load_status(visitor: &Visitor) -> Option<ClusterStatus> {
     let rights = visitor.rights().await;
     if !rights.is_ok_and(|rights| rights.everywhere(UserRole::Viewer)) {
-        return Vec::new();
+        return None;
     }
     let max_age = if visitor.is_watching() { NEW } else { NEWEST };
     let mut found = visitor.console.problems.0.lock().await;
-    if let Some((at, problems)) = found.as_ref()
+    if let Some((at, status)) = found.as_ref()
         && at.elapsed() < max_age
     {
-        return problems.clone();
+        return status.clone();
     }
-    let response = visitor
+    let status = visitor
         .best_effort(visitor.get(&STATUS, (), &NoQuery {}))
         .await;
-    let problems = response.map_or_else(Vec::new, |status| status.problems);
-    *found = Some((Instant::now(), problems.clone()));
-    problems
+    *found = Some((Instant::now(), status.clone()));
+    status
 }

@@ -5,6 +5,7 @@ pub(crate) mod firewall;
 pub(crate) mod tunnels;
 
 pub(crate) mod initialize;
+pub mod outdated;
 pub(crate) mod policy;
 pub(crate) mod protocol;
 pub(crate) mod quota;

@@ -11,6 +11,7 @@ pub(crate) mod channels;
 mod endings;
 mod figures;
 pub(crate) mod incidents;
+mod reminder;
 
 pub use self::alerts::{Alert, MachineProblem};
 pub use self::figures::{Traffic, disk_forecast, forecast_cause};

@@ -11,7 +11,6 @@ use common::api::{
 };
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
 use common::rights::UserRole;
-use common::toolchain::{Tool, range};
 use pacemaker_core::State;
 use pacemaker_core::command::{
     Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart,
@@ -98,8 +97,7 @@ fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
                 .iter_mut()
                 .flat_map(|version| &mut version.tools)
             {
-                used.has_ended = Tool::find(&used.name)
-                    .is_some_and(|tool| tool.has_ended(&range::numbers(&used.version), now));
+                state.assess_tool(view.id, used, now);
             }
         }
     });
@@ -126,22 +124,13 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
     let Ok(node_reports) = api.leader.node_reports().await else {
         return;
     };
-    let newer = || {
-        node_reports
-            .hearts
-            .values()
-            .flat_map(|heart| &heart.report.newer_tools)
-    };
+    let newer = pacemaker_core::cluster::outdated::NewerTools::of(&node_reports);
     for tool in views
         .iter_mut()
         .flat_map(|view| &mut view.versions)
         .flat_map(|version| &mut version.tools)
     {
-        let found = newer().find(|found| {
-            (&found.name, &found.wanted, &found.version)
-                == (&tool.name, &tool.wanted, &tool.version)
-        });
-        tool.newer = found.map(|found| found.newer.clone());
+        tool.newer = newer.find(tool);
     }
     let versions = views.iter_mut().flat_map(|view| &mut view.versions);
     let types = versions.flat_map(|version| &mut version.instance_types);

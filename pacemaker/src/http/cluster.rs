@@ -108,6 +108,7 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
                 status.application_problems.push(line);
             }
         }
+        status.outdated = state.outdated(&reports, api.replica.now());
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
         // `pm dev` has no authority, and nobody expects it to survive its machine.

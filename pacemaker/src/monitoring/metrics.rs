@@ -57,6 +57,8 @@ pub(crate) struct Metrics {
     pub(crate) crons_failing: Gauge,
     /// Services whose last backup failed or is overdue.
     pub(crate) backups_failing: Gauge,
+    /// The rows in the list of what is out of date; 0 on followers.
+    pub(crate) outdated: Gauge,
     /// The age of each node's newest report, by node and role.
     pub(crate) node_report_age_ms: Family<NodeReportLabel, Gauge>,
     registry: Shared,
@@ -114,6 +116,7 @@ impl Metrics {
             crons_in_flight: Gauge::default(),
             crons_failing: Gauge::default(),
             backups_failing: Gauge::default(),
+            outdated: Gauge::default(),
             node_report_age_ms: Family::default(),
             registry: Shared(Arc::default()),
         };
@@ -159,6 +162,7 @@ impl Metrics {
         );
         registry.register("raft_term", "The Raft term", self.term.clone());
         registry.register("raft_is_leader", "1 on the leader", self.is_leader.clone());
+        registry.register("outdated", "Updates that are due", self.outdated.clone());
         self.register_crons(&mut registry);
         registry.register(
             "backups_failing",

@@ -1,23 +1,47 @@
 //! `pm cluster status`: the group of pacemakers and its problems, in words.
 
+use common::api::outdated::OutdatedKind;
 use common::api::{ClusterStatus, MemberView};
 use common::id::NodeId;
 use common::size::ByteSize;
 
 use crate::connection::Connection;
+use crate::connection::credentials::Logins;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{in_future, table, variant_name};
 
 /// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
 pub(crate) async fn run(connection: &Connection) -> CommandResult {
-    let status = connection
+    let mut status = connection
         .cluster_status("read the cluster's status")
         .await?;
+    for row in &mut status.outdated {
+        if let (OutdatedKind::System, Some(node)) = (row.kind, row.node)
+            // Without saved logins, the cluster's own command is the best guess.
+            && let Ok(logins) = Logins::load()
+            && let Some(login) = logins.get(&connection.url)
+            && let Some(destination) = login.machines.get(&node.0)
+            && let Some(script) = row.command.split('\'').nth(1)
+        {
+            row.command = root_command(destination.as_deref(), script);
+        }
+    }
     connection.print(&status, human)?;
     if status.problems.is_empty() {
         Ok(())
     } else {
         Err(CommandError::problems_found())
+    }
+}
+
+/// The command that runs a script as root at the destination that `pm up` used, or else on this machine.
+fn root_command(destination: Option<&str>, script: &str) -> String {
+    // The user may be root on a machine without sudo.
+    let as_root = format!("$(command -v sudo) sh -c \"{script}\"");
+    match destination.map(common::text::typed) {
+        Some(target) if target.starts_with("root@") => format!("ssh -t {target} '{script}'"),
+        Some(target) => format!("ssh -t {target} '{as_root}'"),
+        None => as_root,
     }
 }
 
@@ -50,11 +74,19 @@ fn human(status: &ClusterStatus) -> String {
         status.members.iter().map(row),
     ));
     text.push('\n');
+    for row in &status.outdated {
+        let [subject, reason, command] =
+            [&row.subject, &row.reason, &row.command].map(|part| host::printable(part));
+        text.push_str(&format!("out of date: {subject}: {reason}\n  {command}\n"));
+    }
     for problem in &status.application_problems {
         text.push_str(&format!("application: {}\n", host::printable(problem)));
     }
     if status.problems.is_empty() && status.application_problems.is_empty() {
-        text.push_str("All is well.\n");
+        text.push_str(match status.outdated[..] {
+            [] => "All is well.\n",
+            _ => "All is well otherwise.\n",
+        });
     }
     for problem in &status.problems {
         text.push_str("problem: ");
@@ -137,6 +169,18 @@ mod tests {
     use common::protocol::ProtocolVersion;
 
     use super::*;
+
+    #[test]
+    fn system_is_updated_as_the_user_who_installed_it() {
+        let [root, other] =
+            ["root@one", "ubuntu@one"].map(|target| root_command(Some(target), "a; b"));
+
+        assert_eq!(root, "ssh -t root@one 'a; b'");
+        assert_eq!(
+            other,
+            r#"ssh -t ubuntu@one '$(command -v sudo) sh -c "a; b"'"#
+        );
+    }
 
     #[test]
     fn status_describes_cluster_problems() {

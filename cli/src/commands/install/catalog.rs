@@ -172,6 +172,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn clusters_know_the_version_of_every_built_in_recipe() {
+        let catalog = Catalog::open(&CatalogArguments::default()).unwrap();
+
+        for entry in catalog.entries() {
+            let mut old = entry.recipe.id.clone();
+            let current = std::mem::take(&mut old.version);
+            assert_eq!(old.newer_built_in(), Some(&*current), "{}", old.name);
+        }
+    }
+
+    #[test]
     fn every_built_in_recipe_is_valid_and_backs_up_before_an_update() {
         for text in BUILT_IN {
             let checked =

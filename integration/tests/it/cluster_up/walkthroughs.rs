@@ -65,7 +65,7 @@ async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()
             [_, "cluster", "bucket"] => {
                 let command = command.replace("NAME", ACCESS_KEY);
                 format!(
-                    "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | {command} --endpoint http://{bucket}"
+                    "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | {command} --endpoint http://{bucket} --passphrase-stdin >lines.txt"
                 )
             }
             [_, "notify", _] => format!("echo {}/hook | {command}", receivers.http),

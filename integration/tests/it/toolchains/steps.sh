@@ -47,6 +47,7 @@ versions_stay() {
 update_takes_the_newest_patch() {
     until pm status shop | grep 'Node.js 22.11.0: 22.* is available; `pm deploy --update-tools shop` updates it'; do pause; done
     pm status blog | fails grep available
+    { pm cluster status || true; } | grep -x '  pm deploy --update-tools shop'
     pm deploy --update-tools shop
     visit shop | grep -E '^v22\.[2-9][0-9]\.'
 }
@@ -121,7 +122,7 @@ new_application_falls_back() {
     pm status blog | grep -E '^tool +Node.js .* of the nodes'
     visit blog | has v
     with_database shop ', extensions: [citext]'
-    pm deploy shop
+    pm deploy shop | has '`pm service upgrade shop db --to 18` tries again'
     equal "$(sql shop 'select 6 * 7')" 42
     node_project wiki ', "engines": {"node": "14"}'
     fails pm deploy wiki | has '`toolchains` in paasmaker.yml names a mirror'
@@ -141,6 +142,16 @@ database_in_its_version() {
     pm service restore shop db --yes
     equal "$(sql shop 'select name from items')" tea
     pm service export shop db | has 'Dumped by pg_dump version 16.'
+}
+
+version_is_shown_and_chosen() {
+    fails pm service create shop redis --version 16 | has 'Only a managed PostgreSQL'
+    pm service create shop other --plugin postgres --version 16
+    equal "$(pm service show shop | grep -c '^version  PostgreSQL')" 2
+    pm service upgrade shop other --yes
+    pm service show shop other | has 'version  PostgreSQL 16.'
+    with_database shop ', version: 17, extensions: [vector]'
+    pm deploy shop | has 'pm service upgrade shop db --to 17'
 }
 
 upgrade_and_undo() {

@@ -39,13 +39,16 @@ const HOUR: StatisticsQuery = StatisticsQuery {
 };
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
-    let (nodes, statistics, problems, cluster) = tokio::join!(
+    let (nodes, statistics, status, cluster) = tokio::join!(
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.best_effort(visitor.get(&NODES, (), &HOUR)),
-        problems::load(&visitor),
+        problems::load_status(&visitor),
         visitor.get(&CLUSTER, (), &NoQuery {}),
     );
     let nodes = nodes?;
+    let (problems, outdated) = status
+        .map(|status| (status.problems, status.outdated))
+        .unwrap_or_default();
     let series = statistics.map(|one| one.nodes).unwrap_or_default();
     let of = |node: NodeId| series.iter().find(|one| one.node == node);
     let leader = cluster.ok().and_then(|cluster| cluster.leader);
@@ -61,6 +64,10 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
                 } }
                 tbody { @for entry in &nodes { (row(entry, of(entry.node.id), leader)) } }
             }
+        })
+        .live("outdated", html! {
+            @if !outdated.is_empty() { h2 .below { "Out of date" } }
+            @for item in &outdated { p { b { (item.subject) } ": " (sentence(&item.reason)) br; code data-copy { (item.command) } } }
         })
         .fixed(html! {
             details .below { summary { "Add a node" } p { "This needs a terminal with SSH access to the new machine: " code data-copy { "pm up --add root@ADDRESS" } } }

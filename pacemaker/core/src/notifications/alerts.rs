@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use common::api::notifications::Notification;
 use common::id::{ApplicationId, NodeId};
+use common::instance::FailureCode;
 use common::job::{Job, JobKind, JobState};
 use common::node::NodeState;
-use common::time::Timestamp;
+use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::records::applications::Application;
@@ -23,6 +24,8 @@ const OUTPUT_BYTES: usize = 700;
 const TITLE_BYTES: usize = 200;
 /// Restarts after which an instance keeps restarting. Good programs crash once or twice.
 const RESTARTS_THRESHOLD: u32 = 3;
+/// The length from which a rate limit is announced. A quota that refills often lets a request through sooner.
+const LASTING_LIMIT: Span = Span::seconds(3600);
 /// The cause of problems that name no machine.
 const CLUSTER: &str = "cluster";
 
@@ -69,7 +72,7 @@ impl Alert {
         Self { is_outage, ..self }
     }
 
-    fn at(self, event: Timestamp) -> Self {
+    pub(super) fn at(self, event: Timestamp) -> Self {
         Self {
             event: Some(event),
             ..self
@@ -402,6 +405,8 @@ impl State {
             let (summary, reason) =
                 if failure.is_some_and(|failure| failure.fields.used_most_memory) {
                     ("used too much memory", crashed.unwrap_or_default())
+                } else if failure.is_some_and(|failure| failure.code == FailureCode::Disk) {
+                    ("ran out of disk space", crashed.unwrap_or_default())
                 } else if instances().any(|one| one.seen.restarts >= RESTARTS_THRESHOLD) {
                     ("keeps restarting", crashed.unwrap_or_default())
                 } else if is_down {
@@ -500,7 +505,10 @@ impl State {
     /// One alert while the authority keeps refusing hostnames, or limits their rate, which lasts hours or days.
     fn refused_certificate(&self) -> Option<Alert> {
         let (name, failure) = self.certificates.failures.iter().find(|(name, failure)| {
-            (failure.count > 1 || failure.why.contains("rateLimited")) && self.is_certified(name)
+            let limited = failure
+                .again
+                .since(failure.limited_since.unwrap_or(failure.again));
+            (failure.count > 1 || limited >= LASTING_LIMIT) && self.is_certified(name)
         })?;
         let text = format!(
             "`{name}`: {}\n`pm domain cert list` shows all hostnames that wait.",

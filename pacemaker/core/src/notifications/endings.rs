@@ -18,7 +18,7 @@ impl State {
         let (Some("application"), Some(id), Some(part)) =
             (parts.next(), parts.next(), parts.next())
         else {
-            return false;
+            return cause == super::reminder::OUTDATED;
         };
         let Some(application) = id.parse().ok().and_then(|id| self.applications.get(&id)) else {
             return false;

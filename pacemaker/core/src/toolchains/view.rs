@@ -6,32 +6,37 @@ use common::toolchain::{Tool, ToolView, range};
 use crate::records::applications::{Application, Version};
 use crate::state::State;
 
+fn view(name: &str, wanted: &str, version: &str) -> ToolView {
+    ToolView {
+        name: name.to_owned(),
+        wanted: wanted.to_owned(),
+        version: version.to_owned(),
+        ..ToolView::default()
+    }
+}
+
+impl Application {
+    /// The toolchains of a release; for a managed server, only the toolchain of its live data.
+    pub(crate) fn toolchain_views(&self, version: &Version) -> Vec<ToolView> {
+        let fetched = version.spec.tools().into_iter().filter_map(|tool| {
+            let toolchain = tool.toolchain.as_ref()?;
+            Some(view(&tool.name, &tool.wanted, &toolchain.version))
+        });
+        let mut views: Vec<ToolView> = fetched.collect();
+        if self.serves.is_some() {
+            let live = self.live_toolchain();
+            views.retain(|view| live.is_some_and(|live| live.version == view.version));
+        }
+        views
+    }
+}
+
 impl State {
     /// The toolchains of a release, and for the current one also the nodes' programs. The caller adds what depends on
     /// the time and on reports.
     pub(crate) fn tool_views(&self, application: &Application, version: &Version) -> Vec<ToolView> {
-        let view = |name: &str, wanted: &str, version: String, is_installed| ToolView {
-            name: name.to_owned(),
-            wanted: wanted.to_owned(),
-            version,
-            is_installed,
-            has_ended: false,
-            newer: None,
-        };
-        let tools = version.spec.tools().into_iter();
-        let fetched = tools.filter_map(|tool| {
-            Some(view(
-                &tool.name,
-                &tool.wanted,
-                tool.toolchain.as_ref()?.version.clone(),
-                false,
-            ))
-        });
-        let mut views: Vec<ToolView> = fetched.collect();
-        if application.serves.is_some() {
-            let live = application.live_toolchain();
-            views.retain(|view| live.is_some_and(|live| live.version == view.version));
-        } else if application.current == Some(version.number) {
+        let mut views = application.toolchain_views(version);
+        if application.serves.is_none() && application.current == Some(version.number) {
             for runtime in version
                 .spec
                 .runtimes()
@@ -39,8 +44,9 @@ impl State {
             {
                 let installed =
                     Tool::of_runtime(runtime.plugin.as_str()).zip(self.installed_version(runtime));
-                let installed = installed.map(|(tool, found)| {
-                    view(tool.name, &runtime.version, range::dotted(&found), true)
+                let installed = installed.map(|(tool, found)| ToolView {
+                    is_installed: true,
+                    ..view(tool.name, &runtime.version, &range::dotted(&found))
                 });
                 views.extend(installed.filter(|view| !views.contains(view)));
             }

@@ -193,8 +193,14 @@ impl Sources {
             return Vec::new();
         }
         let problems = self.members.examine().await.map(|(_, problems)| problems);
-        self.replica
-            .read(|state| state.machine_alerts(&problems.unwrap_or_default()))
+        // This fails only if the leadership is lost, which also ends this duty.
+        let reports = self.leader.local_reports().await.ok();
+        let now = self.replica.now();
+        self.replica.read(|state| {
+            let mut alerts = state.machine_alerts(&problems.unwrap_or_default());
+            alerts.extend(reports.and_then(|reports| state.outdated_alert(&reports, now)));
+            alerts
+        })
     }
 
     async fn log_drain_alerts(&self) -> Vec<Alert> {

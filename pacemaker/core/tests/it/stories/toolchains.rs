@@ -1,13 +1,18 @@
 //! Tests of the nodes that run a toolchain, and of the time for which the cluster stores it.
 
 use common::application::VersionSpec;
+use common::assignment::{HeartReport, NewerTool, SystemUpdates};
 use common::id::{NodeId, PluginName};
 use common::manifest::runtime;
 use common::node::Role;
+use common::time::Span;
 use common::toolchain::{ToolSpec, Toolchain};
-use pacemaker_core::command::{Command, RegisterNode};
+use pacemaker_core::command::{Command, RecordIncidents, RegisterNode};
 use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
+use pacemaker_core::node_reports::{NodeReport, NodeReports};
+use pacemaker_core::records::users::Scope;
 
+use super::notifications::{record_alerts, subscribe, titles};
 use crate::generators::{instance_type, node, version_spec};
 use crate::world::World;
 
@@ -68,4 +73,70 @@ fn toolchain_is_stored_until_its_last_release_is_dropped() {
     }
 
     assert!(!world.state.is_referenced(&toolchain.package.digest));
+}
+
+/// A deployed release, and the report of a node that has found updates.
+fn arrange_updates() -> (World, NodeReports) {
+    let (mut world, spec, _) = arrange();
+    world.deploy_ok(&spec);
+    let report = HeartReport {
+        newer_tools: vec![NewerTool {
+            name: "node".to_owned(),
+            wanted: "24".to_owned(),
+            version: "24.1.0".to_owned(),
+            newer: "24.2.0".to_owned(),
+        }],
+        system: Some(SystemUpdates {
+            packages: Some(2),
+            uses_dnf: false,
+            reboot: Some("a new kernel is installed".to_owned()),
+        }),
+        ..HeartReport::default()
+    };
+    let mut reports = NodeReports::default();
+    reports.hearts.insert(
+        NodeId(2),
+        NodeReport {
+            at: world.now,
+            report,
+        },
+    );
+    (world, reports)
+}
+
+/// S6
+#[test]
+fn everything_outdated_is_listed_with_its_command() {
+    let (world, reports) = arrange_updates();
+
+    let rows = world.state.outdated(&reports, world.now);
+
+    assert_eq!(rows.len(), 3);
+    assert_eq!(rows[0].reason, "2 packages have security updates");
+    assert_eq!(rows[1].command, "pm cluster reboot");
+    assert_eq!(rows[2].command, "pm deploy --update-tools shop");
+}
+
+/// S6
+#[test]
+fn outdated_list_is_sent_at_most_weekly() {
+    let (mut world, reports) = arrange_updates();
+    let channel = subscribe(&mut world, Scope::Cluster);
+
+    let counts = [1, 2, 7, 8].map(|day| {
+        let now = world.now.after(Span::seconds(day * 24 * 3_600));
+        let present = Vec::from_iter(world.state.outdated_alert(&reports, now));
+        let record = RecordIncidents {
+            present,
+            over: Vec::new(),
+        };
+        world.apply(&Command::RecordIncidents(record)).unwrap();
+        record_alerts(&mut world);
+        titles(&world, channel)
+            .concat()
+            .matches("Updates are due")
+            .count()
+    });
+
+    assert_eq!(counts, [1, 1, 1, 2]);
 }

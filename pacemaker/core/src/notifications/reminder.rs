@@ -1,0 +1,41 @@
+//! The weekly reminder of what is out of date.
+
+use common::time::{Span, Timestamp};
+
+use super::alerts::Alert;
+use crate::limits::MESSAGE_MAX_BYTES;
+use crate::node_reports::NodeReports;
+use crate::records::users::Scope;
+use crate::state::State;
+
+/// The cause of the reminder. Its incident never ends, so that every leader knows when it was last sent.
+pub(super) const OUTDATED: &str = "outdated";
+/// The shortest time between two reminders. Updates appear almost daily, and daily messages would be ignored.
+const INTERVAL: Span = Span::seconds(7 * 24 * 3_600);
+
+impl State {
+    /// The reminder, if something is out of date and the last reminder is a week old.
+    #[must_use]
+    pub fn outdated_alert(&self, reports: &NodeReports, now: Timestamp) -> Option<Alert> {
+        let last = self.notifications.incidents.get(OUTDATED);
+        let is_recent = last
+            .and_then(|incident| incident.event)
+            .is_some_and(|at| now.since(at) < INTERVAL);
+        // A new leader has not heard from all nodes yet.
+        if is_recent || now.since(reports.elected) < self.settings().node_ttl {
+            return None;
+        }
+        let rows = self.outdated(reports, now);
+        let mut text = "`pm cluster status` has the whole list.".to_owned();
+        for row in &rows {
+            let line = format!("\n{}: {}. Run `{}`.", row.subject, row.reason, row.command);
+            // A command that is cut off could do something else.
+            if text.len().saturating_add(line.len()) <= MESSAGE_MAX_BYTES {
+                text.push_str(&line);
+            }
+        }
+        let title = format!("Updates are due ({})", rows.len());
+        (!rows.is_empty())
+            .then(|| Alert::new(Scope::Cluster, OUTDATED.to_owned(), &title, &text).at(now))
+    }
+}
