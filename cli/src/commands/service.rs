@@ -55,7 +55,7 @@ pub(crate) enum ServiceVerb {
         /// Only this application.
         application: Option<ApplicationName>,
     },
-    /// Show a service: its provider, its size, its standby, its sessions and its backups.
+    /// Show one or all services of an application: provider, version, size, standby, sessions and backups.
     Show(ServiceTarget),
     /// Open the shell of a database (psql, mysql, redis-cli, mongosh) with the application's credentials, or a shell
     /// in a directory.
@@ -103,9 +103,9 @@ pub(crate) enum ServiceVerb {
     Takeover(takeover::TakeoverArguments),
     /// Let a PostgreSQL on this machine serve although its standby and the pacemakers are gone.
     ForcePrimary(standby::ForceArguments),
-    /// Upgrade a managed PostgreSQL to the newest major version on its node.
+    /// Update a managed PostgreSQL to its newest minor release, or upgrade it to another major version.
     ///
-    /// The new version is tried on a copy, while the service is down. The old data is kept for a week.
+    /// A new major version is tried on a copy, while the service is down. The old data is kept for a week.
     Upgrade(upgrade::UpgradeArguments),
     /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
     ///

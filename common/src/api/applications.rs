@@ -424,6 +424,8 @@ pub struct ServiceView {
     pub missing: Option<String>,
     /// The application that runs the database server, if it is a managed server.
     pub server: Option<ApplicationName>,
+    /// The version of its managed server, if that runs a toolchain.
+    pub version: Option<String>,
     /// The application that owns the service, if it is another one.
     pub of: Option<ApplicationName>,
     /// The backups, newest first.

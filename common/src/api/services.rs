@@ -419,6 +419,9 @@ pub struct ServiceRequest {
     pub service: ServiceName,
     /// The plugin, as in a manifest.
     pub plugin: PluginName,
+    /// The major version of PostgreSQL for a new managed server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
 }
 
 /// The result of adding a service.

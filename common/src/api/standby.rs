@@ -77,6 +77,9 @@ impl StandbyView {
 /// The sessions of a database at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DatabaseActivity {
+    /// The version that the server reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
     /// The number of open connections.
     pub connections: u64,
     /// The most connections that the server accepts.

@@ -18,7 +18,7 @@ pub const UPGRADE: Endpoint<
 > = Endpoint::post(
     "/v1/applications/{application}/services/{service}/upgrade",
     "upgrade the service",
-    "Upgrade a managed PostgreSQL to another version, or go back; it is unavailable meanwhile",
+    "Upgrade a managed PostgreSQL to another version, or go back; without a standby, it is unavailable meanwhile",
 )
 .answers(202)
 .role(UserRole::Operator);
@@ -41,7 +41,7 @@ pub struct UpgradeRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo: bool,
     /// The major version to fetch. The server's present one updates it to the newest minor release. By default, it is
-    /// the current version for a server that runs a toolchain, and the newest on its node for others.
+    /// the present version for a server with a toolchain or a standby, and the newest on its node for others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
 }

@@ -186,6 +186,8 @@ features! {
         Rebalancing: "rebalancing in a job",
         FailedReleases: "one-off commands in a failed release",
         FirstStarts: "deployments that correct and observe a first start",
+        CertificateLimits: "recording the rate limits of an authority",
+        MinorUpdates: "minor updates of a database with a standby",
         FoundData: "keeping found data before a change, files of any name, and a chosen version of a file",
     ],
 }

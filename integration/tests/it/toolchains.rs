@@ -104,7 +104,7 @@ async fn database_gets_its_version_and_is_upgraded_without_work_on_the_server() 
     let bench = Workbench::start().await?;
 
     bench
-        .run("database_in_its_version upgrade_and_undo minor_update recover_a_moment")
+        .run("database_in_its_version upgrade_and_undo minor_update recover_a_moment version_is_shown_and_chosen")
         .await?;
 
     bench.dev.mark_passed();

@@ -149,6 +149,13 @@ impl BackupRunner {
             UpgradeStep::Fetch => Ok(replica
                 .wait_for(|state| state.outcome_of_fetch(server))
                 .await),
+            // The duty that watches standbys takes these steps, as long as there is a standby.
+            UpgradeStep::Roll(_) => {
+                replica
+                    .wait_for(|state| state.standby_node(server).is_none().then_some(()))
+                    .await;
+                Ok(UpgradeOutcome::Failed("its standby was removed".to_owned()))
+            }
             UpgradeStep::Switch => {
                 self.await_stopped(server, Some(upgrade.node)).await?;
                 let (task, number) = match upgrade.undoes {

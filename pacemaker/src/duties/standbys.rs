@@ -147,7 +147,7 @@ impl Duty for Standbys {
         tracing::info!(%server, ?step, "recorded a decision about the standby of a database");
         if matches!(
             step,
-            ReplicationStep::Promote(_) | ReplicationStep::Place(_)
+            ReplicationStep::Promote(_) | ReplicationStep::Place(_) | ReplicationStep::EndUpdate(_)
         ) {
             watch.seen.restart_clocks();
         }

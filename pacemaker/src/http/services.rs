@@ -15,7 +15,7 @@ use common::api::services::{
 use common::api::{JobStarted, NoQuery};
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, PluginName, ServiceName};
-use common::manifest::service::{ATTACHED, ExportedData};
+use common::manifest::service::{ATTACHED, ExportedData, POSTGRES, POSTGRES_VERSIONS, server};
 use common::rights::UserRole;
 use futures_util::TryStreamExt as _;
 use pacemaker_core::State;
@@ -365,13 +365,25 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
         application,
         service,
         plugin,
+        version,
     } = call.body;
     api.read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
     let plugin = api.read(|state| state.full_plugin_name(plugin));
+    let is_postgres = server(plugin.as_str()).is_some_and(|kind| kind.shared == POSTGRES);
+    if version.is_some_and(|major| !is_postgres || !POSTGRES_VERSIONS.contains(&major)) {
+        let oldest = POSTGRES_VERSIONS.start();
+        let reason = format!(
+            "Only a managed PostgreSQL takes a version, which must be a major version from {oldest} on."
+        );
+        return Err(Failure::bad_request("service_invalid", reason));
+    }
     let command = Command::AddService(AddService {
         workspace,
         application,
-        service: ServiceSpec::new(service, plugin),
+        service: ServiceSpec {
+            version,
+            ..ServiceSpec::new(service, plugin)
+        },
     });
     let job = match api.propose(call.key.once(command)).await? {
         Outcome::Done => None,

@@ -29,6 +29,9 @@ pub(crate) struct CreateArguments {
     /// service's name].
     #[arg(long)]
     plugin: Option<PluginName>,
+    /// The major version of a new managed PostgreSQL [default: the current one].
+    #[arg(long, value_name = "MAJOR")]
+    version: Option<u32>,
 }
 
 /// Arguments of `pm service attach`.
@@ -75,6 +78,7 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
         application: name,
         service,
         plugin,
+        version,
     } = arguments;
     let action = format!("add the service `{service}` to `{name}`");
     let plugin = plugin.clone().or_else(|| service.as_str().parse().ok());
@@ -82,6 +86,7 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
         workspace: connection.workspace.clone(),
         application: name.clone(),
         service: service.clone(),
+        version: *version,
         plugin: plugin.ok_or_else(|| {
             CommandError::usage(&action, "its name does not say what it is")
                 .next("add --plugin, such as `--plugin postgres`")

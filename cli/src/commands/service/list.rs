@@ -10,12 +10,13 @@ use common::api::services::{OrderView, SIZES};
 use common::api::standby::{ACTIVITY, DatabaseActivity};
 use common::api::{ApplicationView, NoQuery};
 use common::id::{ApplicationName, ServiceName};
+use common::manifest::service::PARAMETERS;
 use common::size::ByteSize;
 use futures_util::future::join_all;
 use host::printable;
 use serde::Serialize;
 
-use super::{ServiceTarget, find, recover};
+use super::{ServiceTarget, choose, recover};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::output::{ago, local, table, until};
@@ -121,9 +122,35 @@ struct ServiceOutput {
 
 pub(super) async fn show(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let action = format!("show a service of `{}`", target.application);
-    let (application, service) = find(connection, target, &action).await?;
-    let bytes = sizes(connection, &application).await.remove(&service.name);
-    let archive = recover::archive(connection, &application, &service).await;
+    let application = connection.application(&target.application).await?;
+    let sizes = sizes(connection, &application).await;
+    let services = application.services.iter();
+    let with_data = services
+        .clone()
+        .filter(|service| service.plugin.as_str() != PARAMETERS);
+    // Programs rely on getting an object for the only service with data.
+    if target.service.is_some() || application.services.is_empty() || with_data.count() == 1 {
+        let (application, service) = choose(application.clone(), target.service.as_ref(), &action)?;
+        let shown = inspect(connection, &application, service, &sizes).await;
+        return connection.print(&shown, |shown| describe(&application, shown));
+    }
+    let all = join_all(
+        services.map(|service| inspect(connection, &application, service.clone(), &sizes)),
+    )
+    .await;
+    connection.print(&all, |all| {
+        Vec::from_iter(all.iter().map(|shown| describe(&application, shown))).join("\n\n")
+    })
+}
+
+async fn inspect(
+    connection: &Connection,
+    application: &ApplicationView,
+    service: ServiceView,
+    sizes: &Sizes,
+) -> ServiceOutput {
+    let bytes = sizes.get(&service.name).copied();
+    let archive = recover::archive(connection, application, &service).await;
     let names = (application.id, service.name.clone());
     // Only PostgreSQL reports this, only to developers, and only while it runs.
     let activity = connection
@@ -131,13 +158,12 @@ pub(super) async fn show(connection: &Connection, target: &ServiceTarget) -> Com
         .get(&ACTIVITY, names, &NoQuery {})
         .await
         .ok();
-    let shown = ServiceOutput {
+    ServiceOutput {
         service,
         bytes,
         archive,
         activity,
-    };
-    connection.print(&shown, |shown| describe(&application, shown))
+    }
 }
 
 fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
@@ -151,10 +177,12 @@ fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
         "{} of {}: {}",
         service.name, application.name, service.plugin
     )];
-    lines.extend(server_lines(application, service));
-    if let Some(size) = size {
-        lines.push(format!("size     {}", ByteSize(*size)));
+    let reported = activity.as_ref().and_then(|live| live.version.as_ref());
+    if let Some(version) = reported.or(service.version.as_ref()) {
+        lines.push(format!("version  PostgreSQL {}", printable(version)));
     }
+    lines.extend(server_lines(application, service));
+    lines.extend(size.map(|size| format!("size     {}", ByteSize(size))));
     lines.extend(activity.iter().flat_map(activity_lines));
     lines.push(match service.plan {
         Some(plan) => format!(
@@ -266,7 +294,7 @@ fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<Str
         }),
     );
     if let Some(upgrade) = &service.upgraded {
-        lines.push(format!("version  {}", super::upgrade::describe(upgrade)));
+        lines.push(format!("upgraded to {}", super::upgrade::describe(upgrade)));
     }
     lines
 }

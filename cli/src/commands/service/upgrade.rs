@@ -1,4 +1,4 @@
-//! `pm service upgrade`: upgrades a managed PostgreSQL to a newer major version, or goes back.
+//! `pm service upgrade`: upgrades a managed PostgreSQL to a newer version, or goes back.
 
 use clap::Args;
 use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeView};
@@ -18,7 +18,7 @@ pub(crate) struct UpgradeArguments {
     target: ServiceTarget,
     /// The major version to fetch. The present one gets its newest minor release.
     ///
-    /// By default, a server that runs a toolchain gets the current version, and others the newest on their node.
+    /// By default, a server with a toolchain or a standby keeps its major version. Others get the newest on their node.
     #[arg(long, value_name = "MAJOR", conflicts_with_all = ["undo", "delete_old"])]
     to: Option<u32>,
     /// Go back to the version and the data from before the last upgrade.
@@ -42,7 +42,7 @@ impl UpgradeArguments {
             let warning = "loses its data from before the upgrade, so you can no longer go back.";
             ["delete the old data of", " --delete-old", warning]
         } else {
-            let warning = "is backed up, and then down while its data is copied and checked. This takes seconds to minutes, depending on the size.";
+            let warning = "is backed up, and then restarts or switches to its standby, which closes all connections. For a new major version, it is down while its data is copied and checked, which takes seconds to minutes.";
             ["upgrade", "", warning]
         }
     }
@@ -99,6 +99,9 @@ pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
             describe(upgrade),
             typed_application(&application)
         ),
+        Some(_) | None if service.standby.is_some() && service.version.is_none() => {
+            format!("`{name}` runs the minor release that is installed on its nodes.")
+        }
         Some(_) | None => format!("`{name}` runs the newest minor release of its version."),
     })
 }

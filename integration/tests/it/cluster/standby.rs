@@ -415,3 +415,26 @@ mod soak {
         Ok(())
     }
 }
+
+#[tokio::test]
+async fn minor_update_restarts_both_servers_and_loses_no_write() -> Result<()> {
+    let shop = Shop::start(true).await?;
+
+    for _ in 0..2 {
+        let (primary, standby) = shop.synced_pair().await?;
+        let before = shop.cluster.instances("db.shop").await?;
+        shop.pm(&["service", "upgrade", "shop", "db", "--yes"])
+            .await?;
+        shop.counts().await?;
+
+        let after = shop.cluster.instances("db.shop").await?;
+        assert_eq!(shop.synced_pair().await?, (standby, primary));
+        assert_eq!(after.len(), 2);
+        assert!(
+            after
+                .iter()
+                .all(|new| before.iter().all(|old| old.id != new.id))
+        );
+    }
+    shop.finish().await
+}

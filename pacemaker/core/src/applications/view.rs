@@ -218,6 +218,7 @@ impl State {
                     None => self.absence_of(application, &service.name),
                 },
                 server: server.map(|server| server.name.clone()),
+                version: server.and_then(|server| Some(server.live_toolchain()?.version.clone())),
                 upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),
                 standby: self
                     .owner_of_files(application, &service.name)

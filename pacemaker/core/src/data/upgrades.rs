@@ -1,8 +1,9 @@
-//! Upgrading a managed PostgreSQL to another major version.
+//! Upgrading a managed PostgreSQL to another version.
 //!
 //! ```text
 //! with the node's programs:  Check ─► BackUp ──────────┬─► Switch ─► Start ─► the old data is kept for a week
 //! with a toolchain:          BackUp ─► Fetch ─► Check ─┘   (or it ends here, if the major version stays)
+//! with a standby:            BackUp ─► Fetch ─► Roll        (only minor updates: read `rolling`)
 //! ```
 //! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during a
 //! move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
@@ -10,6 +11,7 @@
 
 mod fetch;
 pub(crate) mod old_data;
+mod rolling;
 
 use common::api::services::EndedOrder;
 use common::api::upgrades::UpgradeView;
@@ -92,7 +94,10 @@ impl LogCommand for UpgradeServer {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (now, by, service) = (change.now(), change.by.clone(), &self.service);
-        let server = change.state.upgradable(self.application, service)?;
+        let server = change
+            .state
+            .upgradable(self.application, service, Some(self))?;
+        let is_rolling = server.wanted_standby().is_some();
         let last = server.last_upgrade().filter(|(_, view)| now < view.expires);
         let undoes = last.filter(|_| self.undo).map(|(number, _)| number);
         if self.undo && undoes.is_none() {
@@ -109,7 +114,7 @@ impl LogCommand for UpgradeServer {
         let fetches = if self.undo {
             None
         } else {
-            server.upgrade_target(self.to)
+            server.upgrade_target(self.to, change.state.protocol)
         };
         let serves = ServiceReference {
             application: self.application,
@@ -123,13 +128,17 @@ impl LogCommand for UpgradeServer {
             step: UpgradeStep::Check,
             undoes,
             fetches,
+            is_rolling,
             versions: MajorVersions::default(),
             last_backup: 0,
             failure: None,
             by,
         };
         let id = server.id;
-        if let Some(major) = fetches {
+        if is_rolling {
+            let ordered = change.back_up_first(&serves, &mut upgrade);
+            ordered.map_err(|reason| RejectionCode::Busy.with(reason))?;
+        } else if let Some(major) = fetches {
             change.prepare_fetch(&serves, major, &mut upgrade)?;
         }
         if let Some(server) = change.application(id)
@@ -178,7 +187,7 @@ impl LogCommand for RecordUpgrade {
                 let reason = "another operation on the data is in progress";
                 return Err(RejectionCode::Busy.with(reason));
             }
-            (UpgradeStep::BackUp, _) if upgrade.fetches.is_some() => {
+            (UpgradeStep::BackUp, _) if upgrade.fetches.is_some() || upgrade.is_rolling => {
                 let failure = change.state.failure_of_backup(&serves, upgrade.last_backup);
                 failure.or_else(|| {
                     change
@@ -188,7 +197,10 @@ impl LogCommand for RecordUpgrade {
                 })
             }
             (UpgradeStep::Fetch, _) => {
-                upgrade.step = UpgradeStep::Check;
+                upgrade.step = change
+                    .state
+                    .find_application(self.server)?
+                    .step_after_fetch();
                 None
             }
             (_, UpgradeOutcome::Possible(versions)) if upgrade.fetches.is_some() => {
@@ -299,7 +311,8 @@ impl Transition<'_> {
         }
     }
 
-    fn end_upgrade(&mut self, id: ApplicationId, order: u64, failure: Option<String>) {
+    pub(super) fn end_upgrade(&mut self, id: ApplicationId, order: u64, failure: Option<String>) {
+        self.settle_rolling_update(id);
         let at = self.now();
         let Some(server) = self.application(id) else {
             return;
@@ -352,11 +365,13 @@ impl State {
         Some(format!("could not make a backup first: {reason}"))
     }
 
-    /// The managed server of a service, if it has major versions and is idle.
+    /// The managed server of a service, if it has major versions and is idle. With a standby, `request` must be a
+    /// minor update.
     pub(super) fn upgradable(
         &self,
         application: ApplicationId,
         service: &ServiceName,
+        request: Option<&UpgradeServer>,
     ) -> Result<&Application, Rejection> {
         let owner = self.find_application(application)?;
         owner.check_not_managed()?;
@@ -383,9 +398,17 @@ impl State {
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
-        if managed.wanted_standby().is_some() {
+        let is_minor = self.supports(Feature::MinorUpdates)
+            && request.is_some_and(|request| {
+                !request.undo
+                    && (request.to.is_none()
+                        || request.to == managed.live_toolchain().and(managed.server_major))
+            });
+        if is_minor {
+            managed.check_ready_to_roll()?;
+        } else if managed.wanted_standby().is_some() {
             let reason = format!(
-                "a standby cannot follow an upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
+                "a standby cannot follow this upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
                 owner.name
             );
             return Err(RejectionCode::Invalid.with(reason));

@@ -103,6 +103,24 @@ impl Baseline {
         differences.collect()
     }
 
+    /// Notes about existing servers for which the manifest now names another version.
+    fn kept_versions(&self, state: &State, owner: &Application, next: &Definition) -> Vec<Effect> {
+        let notes = next.used_services().filter_map(|service| {
+            let (name, major) = (&service.name, service.version?);
+            let present = state.server_of(owner.id, name)?.server_major;
+            let mut before = self.running.used_services();
+            let is_known = before.any(|old| old.name == *name && old.version == Some(major));
+            let typed = state.typed(owner.id);
+            let advice = match present.filter(|present| *present > major) {
+                Some(present) => format!("PostgreSQL {present} cannot be downgraded"),
+                None => format!("run `pm service upgrade {typed} {name} --to {major}`"),
+            };
+            let text = format!("the server of `{name}` keeps its version: {advice}");
+            (!is_known && present != Some(major)).then(|| Effect::note(text, None))
+        });
+        notes.collect()
+    }
+
     fn effects(
         &self,
         state: &State,
@@ -126,6 +144,7 @@ impl Baseline {
         notes.extend(self.protection_effects(state, application, &mut wanted));
         let mut effects = self.running.differences(&wanted);
         effects.extend(notes);
+        effects.extend(self.kept_versions(state, application, &wanted));
         // The rules of commands apply at once, and stay if the release fails.
         let meanwhile = Definition {
             access: wanted.access.clone(),

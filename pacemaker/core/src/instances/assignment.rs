@@ -67,7 +67,14 @@ impl State {
     fn assigned_instance(&self, instance: &Instance) -> Option<AssignedInstance> {
         let application = self.applications.get(&instance.application)?;
         let version = application.versions.get(&instance.version)?;
-        let spec = version.instance_type(&instance.instance_type)?;
+        // During a minor update, the servers of a database run the programs of different releases.
+        let programs = match version.adopted.get(&instance.id) {
+            Some(origin) if application.serves.is_some() => application.versions.get(origin),
+            _ => None,
+        };
+        let spec = programs
+            .unwrap_or(version)
+            .instance_type(&instance.instance_type)?;
         let placed = PlacedInstance {
             id: instance.id,
             goal: instance.goal,

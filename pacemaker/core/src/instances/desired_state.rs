@@ -71,7 +71,13 @@ impl State {
         };
         if let Some(replication) = &application.replication {
             // `services::standby` adds and removes the servers besides the primary.
-            let is_member = |one: &&Instance| replication.members().any(|node| node == one.node);
+            // The stopped instance of an earlier release must not compete with them for the data.
+            let is_earlier =
+                self.supports(Feature::MinorUpdates) && application.current != Some(version.number);
+            let is_member = |instance: &&Instance| {
+                (!is_earlier || instance.wants_process())
+                    && replication.members().any(|node| node == instance.node)
+            };
             let (members, primary): (Vec<_>, Vec<_>) = assigned.into_iter().partition(is_member);
             let mut desired =
                 RankedInstances::new(self, spec, goal, primary).desired_exclusive(goal, 1);
@@ -237,12 +243,17 @@ impl State {
                 .instance_type(&instance.instance_type)
                 .is_some_and(|spec| spec.exclusive)
         };
-        // The servers of a database with a standby fence each other.
-        if application.replication.is_some()
-            || !application
-                .versions
-                .get(&instance.version)
-                .is_some_and(is_exclusive)
+        // The servers of a database with a standby fence each other, but those on one node share their data.
+        if application.replication.is_some() {
+            return !self.supports(Feature::MinorUpdates)
+                || self
+                    .instances_of_application(application)
+                    .all(|other| other.node != instance.node || other.assigned || other.quiet);
+        }
+        if !application
+            .versions
+            .get(&instance.version)
+            .is_some_and(is_exclusive)
         {
             return true;
         }

@@ -1,7 +1,7 @@
-//! Upgrades of managed servers to another major version.
+//! Upgrades of managed servers to another version.
 
 use common::api::upgrades::UpgradeView;
-use common::id::NodeId;
+use common::id::{NodeId, VersionNumber};
 use serde::{Deserialize, Serialize};
 
 /// An upgrade in progress.
@@ -18,6 +18,9 @@ pub struct Upgrade {
     /// The major version to fetch. None if the node's programs are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetches: Option<u32>,
+    /// True for a minor update of a server with a standby, which keeps serving.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolling: bool,
     /// Known after the step `Check`.
     pub versions: MajorVersions,
     /// The number of the service's last backup before this upgrade ordered one.
@@ -41,6 +44,8 @@ pub enum UpgradeStep {
     Start,
     /// Wait for a release of the server with the toolchain. An upgrade with this step has it between `BackUp` and `Check`.
     Fetch,
+    /// Start the standby with this release, switch over, and do the same with the old primary.
+    Roll(VersionNumber),
 }
 
 /// The major versions before and after an upgrade.

@@ -32,7 +32,11 @@ pub struct AddService {
 
 impl LogCommand for AddService {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Services)
+        Some(
+            self.service
+                .version
+                .map_or(Feature::Services, |_| Feature::Toolchains),
+        )
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {

@@ -190,7 +190,11 @@ impl Transition<'_> {
         server: Application,
         spec: VersionSpec,
     ) -> Result<Outcome, Rejection> {
-        let steps = steps_of_deployment(&spec, true, self.state.protocol);
+        let mut steps = steps_of_deployment(&spec, true, self.state.protocol);
+        if server.is_rolling() {
+            // The update starts the servers itself, one at a time.
+            steps.retain(|step| [StepName::Services, StepName::Prepare].contains(step));
+        }
         let no_package = PackageReference::empty();
         let deploy = Deploy {
             workspace: self.state.stub_of(server.workspace)?,

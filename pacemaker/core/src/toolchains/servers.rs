@@ -7,6 +7,7 @@ use common::application::image::Capability;
 use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::{POSTGRES, server};
+use common::protocol::{Feature, ProtocolVersion};
 use common::secret::Hidden;
 use common::time::Timestamp;
 use common::toolchain::{ANY, PROGRAMS_CREDENTIAL, Tool, ToolSpec, Toolchain, range, tools};
@@ -53,11 +54,17 @@ impl Application {
     }
 
     /// The major version that an upgrade fetches; none if it uses the node's programs.
-    pub(crate) fn upgrade_target(&self, requested: Option<u32>) -> Option<u32> {
-        requested.or_else(|| {
-            self.live_toolchain()
-                .and_then(|_| current_major().max(self.server_major))
-        })
+    pub(crate) fn upgrade_target(
+        &self,
+        requested: Option<u32>,
+        protocol: ProtocolVersion,
+    ) -> Option<u32> {
+        let default = if protocol.supports(Feature::MinorUpdates) {
+            self.server_major
+        } else {
+            current_major().max(self.server_major)
+        };
+        requested.or(self.live_toolchain().and(default))
     }
 
     /// The release of a managed server with the newest toolchain of a major version, and those that its data needs.

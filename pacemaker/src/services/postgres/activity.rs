@@ -8,10 +8,12 @@ use common::time::Span;
 use super::{ServiceRequest, connect, io_error};
 use crate::services::account::Account;
 
-/// A query for the connections to a database, their limit, and the bytes that a managed standby has not applied yet.
+/// A query for the connections to a database, their limit, the bytes that a managed standby has not applied yet, and
+/// the server's version.
 const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL), \
     current_setting('max_connections')::bigint, \
-    (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM pg_stat_replication WHERE application_name LIKE 'standby\\_%')";
+    (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM pg_stat_replication WHERE application_name LIKE 'standby\\_%'), \
+    split_part(current_setting('server_version'), ' ', 1)";
 
 /// A query for the fields of the ten oldest [`SlowSession`]s. On a shared server, it leaves out other databases.
 const SLOW_QUERIES: &str = "WITH sessions AS ( \
@@ -47,6 +49,7 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
             .join(" "),
     });
     Ok(DatabaseActivity {
+        version: totals.get(3),
         connections: number(totals.get(0)),
         connections_max: account
             .connections

@@ -80,6 +80,10 @@ pub enum ReplicationStep {
     Report(Option<String>),
     /// No standby is wanted, and the primary knows that.
     Finish,
+    /// The standby starts again with the release of a minor update.
+    UpdateStandby,
+    /// A minor update has ended, with this failure.
+    EndUpdate(Option<String>),
 }
 
 impl LogCommand for SetStandby {
@@ -122,6 +126,12 @@ impl LogCommand for SetStandby {
 
 impl LogCommand for StepReplication {
     fn needs(&self) -> Option<Feature> {
+        if matches!(
+            self.step,
+            ReplicationStep::UpdateStandby | ReplicationStep::EndUpdate(_)
+        ) {
+            return Some(Feature::MinorUpdates);
+        }
         Some(Feature::DatabaseStandby)
     }
 
@@ -138,6 +148,17 @@ impl LogCommand for StepReplication {
         let (Some(mut record), Some(mut primary)) = (current.cloned(), server.data_node) else {
             return Err(stale("the roles of the servers have changed"));
         };
+        let order = server.upgrade.as_ref().map(|upgrade| upgrade.order);
+        if let Some((release, order)) = server.rolls_to().zip(order) {
+            if self.step == ReplicationStep::UpdateStandby {
+                change.restart_standby(self.server, Some(release));
+                return Ok(Outcome::Done);
+            }
+            if let ReplicationStep::EndUpdate(failure) = &self.step {
+                change.end_upgrade(self.server, order, failure.clone());
+                return Ok(Outcome::Done);
+            }
+        }
         let has_new_roles = record.apply_step(&self.step, &mut primary)?;
         if record.members().any(|node| !change.state.is_node(node)) {
             return Err(stale("the node was removed"));

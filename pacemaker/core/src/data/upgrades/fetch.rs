@@ -17,16 +17,22 @@ use crate::state::State;
 use crate::transition::Transition;
 
 impl State {
-    /// A managed server, and its release with the toolchain of a major version.
+    /// A managed server, and its release with the toolchain of a major version, or else with its present programs.
     fn upgraded_spec(
         &self,
         serves: &ServiceReference,
-        major: u32,
+        major: Option<u32>,
     ) -> Result<(&Application, VersionSpec), Rejection> {
         let owner = self.find_application(serves.application)?;
         let server = self
             .server_of(owner.id, &serves.service)
             .ok_or_else(|| stale("the service is gone"))?;
+        let Some(major) = major else {
+            let current = server
+                .current_version()
+                .ok_or_else(|| stale("the server has never run"))?;
+            return Ok((server, (*current.spec).clone()));
+        };
         // A database keeps the extensions of earlier releases, and the newest may name one that the server still lacks.
         let releases = owner
             .versions
@@ -84,7 +90,7 @@ impl Transition<'_> {
         major: u32,
         upgrade: &mut Upgrade,
     ) -> Result<(), Rejection> {
-        let (server, _) = self.state.upgraded_spec(serves, major)?;
+        let (server, _) = self.state.upgraded_spec(serves, Some(major))?;
         let has_failure = |version| {
             self.state
                 .instances_of(version)
@@ -104,15 +110,14 @@ impl Transition<'_> {
         }
     }
 
-    /// Deploys the release with the toolchain. The server starts again, with it if the major version is that of its data.
+    /// Deploys the release with the toolchain. A server without a standby starts again, and uses the toolchain if the
+    /// major version is that of its data.
     pub(crate) fn fetch(
         &mut self,
         serves: &ServiceReference,
         upgrade: &mut Upgrade,
     ) -> Result<(), Rejection> {
-        let (server, spec) = self
-            .state
-            .upgraded_spec(serves, upgrade.fetches.unwrap_or_default())?;
+        let (server, spec) = self.state.upgraded_spec(serves, upgrade.fetches)?;
         self.deploy_server(server.clone(), spec)?;
         upgrade.step = UpgradeStep::Fetch;
         Ok(())

@@ -45,7 +45,9 @@ impl LogCommand for DeleteOldData {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let server = change.state.upgradable(self.application, &self.service)?;
+        let server = change
+            .state
+            .upgradable(self.application, &self.service, None)?;
         if server.last_upgrade().is_none() {
             let reason = format!("`{}` has no data from before an upgrade", self.service);
             return Err(RejectionCode::Invalid.with(reason));

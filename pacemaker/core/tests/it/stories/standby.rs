@@ -1,5 +1,7 @@
 //! The leader's decisions about a database with a standby.
 
+mod minor_updates;
+
 use common::id::{ApplicationId, NodeId, PluginName};
 use common::manifest::runtime::LATEST;
 use common::manifest::service::POSTGRES;
@@ -288,13 +290,13 @@ fn cluster_from_an_old_backup_learns_of_a_later_failover() {
 }
 
 #[test]
-fn upgrade_is_refused_until_the_standby_is_gone() {
+fn major_upgrade_is_refused_until_the_standby_is_gone() {
     let (mut fixture, standby) = Fixture::paired();
     let upgrade = UpgradeServer {
         application: SHOP,
         service: name(),
         undo: false,
-        to: None,
+        to: Some(18),
     };
     let upgrade = Command::UpgradeServer(upgrade);
 
@@ -326,7 +328,12 @@ fn upgrade_is_refused_until_the_standby_is_gone() {
             (standby, ServerStage::Deleted),
         ]);
     }
-    assert!(fixture.world.apply(&upgrade).is_ok());
+    assert!(
+        fixture
+            .world
+            .apply(&super::upgrades::upgrade(false))
+            .is_ok()
+    );
 }
 
 #[test]

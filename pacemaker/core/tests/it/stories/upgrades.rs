@@ -18,7 +18,7 @@ use crate::world::{Behaviour, World};
 const SERVER: ApplicationId = ApplicationId(2);
 const DAY: u64 = 24 * 60 * 60;
 
-fn upgrade(undo: bool) -> Command {
+pub(super) fn upgrade(undo: bool) -> Command {
     Command::UpgradeServer(UpgradeServer {
         application: SHOP,
         service: name(),
@@ -37,15 +37,15 @@ fn step(world: &World, outcome: UpgradeOutcome) -> Command {
     })
 }
 
-fn apply_step(world: &mut World, outcome: UpgradeOutcome) {
+pub(super) fn apply_step(world: &mut World, outcome: UpgradeOutcome) {
     world.apply(&step(world, outcome)).unwrap();
 }
 
-fn server(world: &World) -> &Application {
+pub(super) fn server(world: &World) -> &Application {
     world.state.applications().get(&SERVER).unwrap()
 }
 
-fn failure(world: &World) -> Option<String> {
+pub(super) fn failure(world: &World) -> Option<String> {
     let orders = server(world).backups.values().next()?;
     orders.ended.clone()?.failure
 }

@@ -20,6 +20,8 @@ use crate::state::State;
 
 /// The number of TTLs after which a standby that makes no progress is replaced. Before, it may only be restarting.
 const REPLACE_AFTER_TTLS: u64 = 10;
+/// The time without progress after which a minor update gives up. A slow node may be downloading the toolchain.
+const UPDATE_TIMEOUT: Span = Span::seconds(900);
 
 /// A request to one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,7 +155,7 @@ impl State {
             .values()
             .any(|orders| orders.wanted.is_some());
         let is_busy = is_moving
-            || server.upgrade.is_some()
+            || (server.upgrade.is_some() && !server.is_rolling())
             || !server.lost.is_empty()
             || server.current.is_none();
         let record = server.replication.as_deref().filter(|_| !is_busy)?;
@@ -193,11 +195,7 @@ impl State {
 
 impl Pair<'_> {
     fn partner(&self, node: NodeId) -> Option<Partner> {
-        let mut instances = self.state.instances_of(self.server.current_version()?);
-        let port = instances
-            .find(|one| one.assigned && one.node == node)?
-            .seen
-            .port?;
+        let port = self.state.server_on(self.server, node)?.seen.port?;
         Some(Partner {
             node,
             address: SocketAddr::new(self.state.node_summary(node)?.address, port),
@@ -276,10 +274,67 @@ impl Pair<'_> {
         let promotion = self
             .reason_to_promote()
             .map(|reason| ReplicationStep::Promote(reason.to_owned()));
-        promotion
+        self.update_step()
+            .or(promotion)
             .or_else(|| self.pairing_step())
             .or_else(|| self.end_of_move())
             .or_else(|| self.placement_step())
+    }
+
+    /// True if both servers report that the standby has every write.
+    fn is_streaming_to(&self, standby: NodeId) -> bool {
+        self.stage(self.primary) == Some(ServerStage::InSync)
+            && self.stage(standby) == Some(ServerStage::Streaming)
+    }
+
+    /// The next step of a minor update. A standby that could take over is only stopped while its primary is well.
+    fn update_step(&self) -> Option<ReplicationStep> {
+        let standby = self.server.rolls_to().and(self.record.standby)?;
+        if self.record.successor().is_none() {
+            return Some(ReplicationStep::EndUpdate(Some(
+                self.update_failure(standby)?,
+            )));
+        }
+        // A switchover would interrupt a backup or a restore.
+        if !self.is_streaming_to(standby) || self.state.has_order(self.server.serves.as_ref()?) {
+            return None;
+        }
+        let updated = |node| self.state.updated_server(self.server, node);
+        Some(match (updated(standby), updated(self.primary)) {
+            (None, _) => ReplicationStep::UpdateStandby,
+            (Some(_), None) => ReplicationStep::Promote("it was being updated".to_owned()),
+            (Some(_), Some(_)) => ReplicationStep::EndUpdate(None),
+        })
+    }
+
+    fn update_failure(&self, standby: NodeId) -> Option<String> {
+        let cause = self
+            .state
+            .updated_server(self.server, standby)
+            .and_then(|instance| {
+                let failure = instance
+                    .seen
+                    .failure
+                    .as_ref()
+                    .map(|failure| &failure.message);
+                failure.or_else(|| self.seen.status(standby)?.trouble.as_ref())
+            });
+        if let Some(cause) = cause {
+            let node = self.state.describe_node(standby);
+            return Some(format!(
+                "the standby on {node} did not start with the update: {cause}"
+            ));
+        }
+        let stuck = [self.primary, standby].into_iter().find(|node| {
+            self.seen.unhealthy_for(*node) >= UPDATE_TIMEOUT
+                || (self.state.is_silent(*node) && self.has_failed(*node))
+        });
+        stuck.map(|node| {
+            format!(
+                "the server on {} made no progress",
+                self.state.describe_node(node)
+            )
+        })
     }
 
     /// The server with the latest role, if that is later than the record.
@@ -310,9 +365,7 @@ impl Pair<'_> {
                     .unwrap_or("PostgreSQL was not running"),
             );
         }
-        if (self.stage(self.primary), self.stage(successor))
-            != (Some(ServerStage::InSync), Some(ServerStage::Streaming))
-        {
+        if !self.is_streaming_to(successor) {
             return None;
         }
         if self.record.destination == Some(successor) {
@@ -395,7 +448,8 @@ impl Pair<'_> {
             // If the primary answers and has a lease from the standby, only the leader is cut off.
             let is_only_unseen =
                 primary.stage == ServerStage::InSync && self.seen.status(node).is_none();
-            is_drained || (self.has_failed(node) && !is_only_unseen)
+            self.server.rolls_to().is_none()
+                && (is_drained || (self.has_failed(node) && !is_only_unseen))
         };
         record
             .standby

@@ -195,6 +195,8 @@ impl State {
             | ReplicationStep::Forget(_)
             | ReplicationStep::EndMove(_)
             | ReplicationStep::Report(_)
+            | ReplicationStep::UpdateStandby
+            | ReplicationStep::EndUpdate(_)
             | ReplicationStep::Finish => return None,
         };
         Some(AuditMessage::application(served.application, text))

@@ -1,0 +1,137 @@
+//! A minor update restarts only standbys, and its progress is in the state.
+
+use common::assignment::AssignedInstance;
+use common::id::{NodeId, VersionNumber};
+use common::instance::InstanceGoal;
+use common::replication::ServerStage;
+use pacemaker_core::command::RejectionCode;
+use pacemaker_core::data::UpgradeOutcome;
+use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
+use pacemaker_core::records::backups::BackupLocation;
+
+use super::{Fixture, SERVER};
+use crate::stories::lost_data::{lead_for, record_outcome};
+use crate::stories::upgrades::{apply_step, failure, server, upgrade};
+
+impl Fixture {
+    /// Requests an update, and completes its backup and its release.
+    fn begin_update(&mut self) {
+        let world = &mut self.world;
+        world.apply(&upgrade(false)).unwrap();
+        let package = world.upload("backup");
+        record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
+        apply_step(world, UpgradeOutcome::Done);
+        lead_for(world, 5_000);
+        let outcome = world.state.outcome_of_fetch(SERVER).unwrap();
+        apply_step(world, outcome);
+    }
+
+    /// A round in which the standby streams, and the primary is at this stage.
+    fn streaming_round(&mut self, stage: ServerStage) -> Option<ReplicationStep> {
+        let standby = self.world.state.standby_node(SERVER).unwrap();
+        self.round(&[
+            (self.data_node().unwrap(), stage),
+            (standby, ServerStage::Streaming),
+        ])
+    }
+
+    /// Lets the standby catch up under a new leader, and returns the step after that.
+    fn catch_up(&mut self) -> Option<ReplicationStep> {
+        self.world.elect();
+        self.seen = ServerNodeReports::default();
+        lead_for(&mut self.world, 10_000);
+        assert_eq!(
+            self.streaming_round(ServerStage::Joinable),
+            Some(ReplicationStep::Pair)
+        );
+        assert_eq!(
+            self.streaming_round(ServerStage::InSync),
+            Some(ReplicationStep::Confirm)
+        );
+        self.streaming_round(ServerStage::InSync)
+    }
+
+    /// The only server on a node, which must be running.
+    fn running_on(&self, node: NodeId) -> AssignedInstance {
+        let mut servers = self.world.state.assignment(node, 1).unwrap().instances;
+        servers.retain(|instance| instance.is_server);
+        assert_eq!(servers.len(), 1);
+        assert_eq!(servers[0].goal, InstanceGoal::Running);
+        servers.remove(0)
+    }
+}
+
+#[test]
+fn standby_is_updated_first_although_the_leader_changes_at_each_step() {
+    let (mut fixture, mut standby) = Fixture::paired();
+    let mut primary = fixture.primary;
+
+    for release in [2, 3] {
+        let old = fixture.running_on(primary);
+        fixture.begin_update();
+        assert_eq!(
+            fixture.streaming_round(ServerStage::InSync),
+            Some(ReplicationStep::UpdateStandby)
+        );
+        assert!(matches!(
+            fixture.catch_up(),
+            Some(ReplicationStep::Promote(_))
+        ));
+        assert_eq!(fixture.running_on(primary).id, old.id);
+        (primary, standby) = (standby, primary);
+        let new = fixture.running_on(primary);
+        assert_eq!(fixture.catch_up(), Some(ReplicationStep::UpdateStandby));
+        assert_eq!(fixture.catch_up(), Some(ReplicationStep::EndUpdate(None)));
+        lead_for(&mut fixture.world, 10_000);
+
+        assert_ne!(new.subject, old.subject);
+        assert_eq!(fixture.running_on(primary).id, new.id);
+        assert_eq!(fixture.running_on(standby).subject, new.subject);
+        assert_eq!(server(&fixture.world).current, Some(VersionNumber(release)));
+    }
+}
+
+#[test]
+fn standby_that_does_not_start_returns_to_the_old_release() {
+    let (mut fixture, standby) = Fixture::paired();
+    let primary = fixture.primary;
+    let old = fixture.running_on(primary);
+    fixture.begin_update();
+    fixture.streaming_round(ServerStage::InSync);
+
+    fixture.round_with(
+        &[
+            (primary, ServerStage::Serving),
+            (standby, ServerStage::Waiting),
+        ],
+        |status| {
+            status.trouble = (!status.is_primary).then(|| "a library is missing".to_owned());
+        },
+    );
+
+    assert!(
+        failure(&fixture.world)
+            .unwrap()
+            .contains("a library is missing")
+    );
+    assert_eq!(fixture.catch_up(), None);
+    assert_eq!(fixture.running_on(primary).id, old.id);
+    assert_eq!(fixture.running_on(standby).subject, old.subject);
+}
+
+#[test]
+fn failover_still_works_while_an_update_waits_for_its_backup() {
+    let (mut fixture, standby) = Fixture::paired();
+    fixture.world.apply(&upgrade(false)).unwrap();
+
+    fixture.round(&[(standby, ServerStage::Waiting)]);
+
+    assert_eq!(fixture.data_node(), Some(standby));
+}
+
+#[test]
+fn update_is_refused_until_the_standby_is_in_sync() {
+    let refusal = Fixture::new().world.apply(&upgrade(false)).unwrap_err();
+
+    assert_eq!(refusal.code, RejectionCode::Busy);
+}
