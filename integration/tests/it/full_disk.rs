@@ -141,6 +141,30 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn application_is_scaled_down_and_stopped_on_a_full_disk() -> Result<()> {
+    require(&[need::ROOT]);
+    let mut dev = DevProcess::start().await?;
+    dev.end_by(Signal::SIGTERM).await?;
+    let disk = DataDisk::replace(&dev.data(), DISK_OF_ALL)?;
+    dev.spawn()?;
+    dev.ready().await?;
+    deploy(&dev, &TestApp::site("hello", "one")?).await?;
+    disk.fill_most()?;
+    disk.fill()?;
+
+    dev.pm(&["scale", "hello", "web=0"]).await?.success()?;
+    dev.pm(&["stop", "hello", "--yes"]).await?.success()?;
+
+    let output = dev.pm(&["start", "hello"]).await?.failure()?;
+    ensure!(output.stderr.contains("make room"), "{}", output.stderr);
+    std::fs::remove_file(disk.ballast())?;
+    dev.end_by(Signal::SIGINT).await?;
+    drop(disk);
+    dev.mark_passed();
+    Ok(())
+}
+
 /// Bytes that do not compress.
 fn noise(length: usize) -> Vec<u8> {
     let mut state = 42_u64;

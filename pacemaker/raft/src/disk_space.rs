@@ -80,7 +80,12 @@ impl DiskSpace {
 fn is_essential(command: &Command) -> bool {
     match command {
         Command::Once(Once { command, .. }) => is_essential(command),
+        Command::SetStopped(change) => change.is_stopped,
+        // This is `pm set`, which can limit the disk space of instances.
+        Command::Define(define) => define.before.overrides != define.wanted.overrides,
         Command::Act(_)
+        | Command::Scale(_)
+        | Command::Restart(_)
         | Command::AdoptProtocol(_)
         | Command::AbortJob(_)
         | Command::DeleteApplication(_)
