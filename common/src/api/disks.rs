@@ -78,6 +78,9 @@ pub struct DiskMeasurement {
     pub total: u64,
     /// The bytes of the parts that may belong to an application.
     pub parts: Vec<(DiskPart, u64)>,
+    /// More such parts, of kinds that pacemakers before protocol version 6 cannot read.
+    #[serde(default)]
+    pub newer_parts: Vec<(DiskPart, u64)>,
 }
 
 /// A part of a data directory, as its node knows it.
@@ -92,6 +95,12 @@ pub enum DiskPart {
     OldLogs(ApplicationId),
     /// The log of an instance.
     Log(InstanceId),
+    /// The `/tmp` of an instance.
+    Temporary(InstanceId),
+    /// The files that an instance has written over its package, outside kept paths.
+    Written(InstanceId),
+    /// The files of a removed instance that `pm keep` can still recover.
+    Retained(ApplicationId),
     /// The other files of an instance.
     Files(InstanceId),
     /// The files that the instances of a version share.
@@ -129,25 +138,42 @@ pub struct ApplicationDisk {
     pub data: u64,
     /// Backups and archived logs of databases.
     pub backups: u64,
-    /// Packages, packed and unpacked, and what instances have written next to them.
+    /// Packages, packed and unpacked.
     pub versions: u64,
     /// Logs.
     pub logs: u64,
     /// The cache of builds.
     pub cache: u64,
+    /// The `/tmp` of its instances.
+    #[serde(default)]
+    pub temporary: u64,
+    /// Files that present and removed instances have written outside kept paths.
+    #[serde(default)]
+    pub unkept: u64,
+    /// Toolchains. A shared toolchain counts for only one application.
+    #[serde(default)]
+    pub toolchains: u64,
 }
 
 impl ApplicationDisk {
-    /// All its bytes.
+    /// The bytes of each kind, in the order in which tables show them.
     #[must_use]
-    pub fn total(&self) -> u64 {
-        let parts = [
+    pub const fn sizes(&self) -> [u64; 8] {
+        [
             self.data,
             self.backups,
             self.versions,
             self.logs,
             self.cache,
-        ];
-        parts.into_iter().fold(0, u64::saturating_add)
+            self.temporary,
+            self.unkept,
+            self.toolchains,
+        ]
+    }
+
+    /// All its bytes.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.sizes().into_iter().fold(0, u64::saturating_add)
     }
 }

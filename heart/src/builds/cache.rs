@@ -9,7 +9,7 @@ use std::{fs, io};
 use common::toolchain::tools::NODE_HEADERS;
 
 use crate::machine::disk_usage::disk_fill;
-use crate::machine::removal::discard;
+use crate::machine::removal::{discard, move_aside};
 use crate::packages::layers;
 use crate::sandbox::{Mount, chown_all};
 
@@ -39,7 +39,7 @@ const HEADERS: &str = "/usr/include/node/node.h";
 
 /// The cache of an application.
 #[derive(Clone, Debug)]
-pub(crate) struct Cache(pub(super) PathBuf);
+pub(crate) struct Cache(pub(crate) PathBuf);
 
 impl Cache {
     /// Creates the cache if it does not exist.
@@ -96,13 +96,18 @@ impl Cache {
     }
 
     /// Removes what builds have cached. The objects of `git push` stay, because one may be waiting for this build.
-    pub(super) fn clear(&self) -> io::Result<()> {
+    ///
+    /// Everything is moved away first, so that a build that starts meanwhile finds no half-deleted directory.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        let mut trash = Vec::new();
         for entry in fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()? {
             if entry.file_name() != "push" {
-                host::remove_if_present(&entry.path())?;
+                trash.extend(move_aside(&entry.path())?);
             }
         }
-        Ok(())
+        trash
+            .iter()
+            .try_for_each(|path| host::remove_if_present(path))
     }
 }
 

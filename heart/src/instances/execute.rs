@@ -48,6 +48,7 @@ use crate::packages::trees::Trees;
 use crate::process::runs::Runs;
 use crate::process::shim::ProcessRecord;
 
+pub(crate) use housekeeping::needed_packages;
 pub(crate) use launch::{Launch, OneOff};
 pub(crate) use supervise::{Stage, Supervision};
 

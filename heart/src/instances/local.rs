@@ -80,6 +80,8 @@ pub struct LocalInstance {
     pub ports_lost: u8,
     /// True once it has exceeded its disk limit.
     pub is_over_quota: bool,
+    /// The reason to delete its `/tmp` as soon as it has no process.
+    pub clear_reason: Option<String>,
     /// The requests for it, if it may sleep.
     pub awake: WakeState,
 }
@@ -198,6 +200,8 @@ pub enum Work {
     GivingUp,
     /// Deleting its directory.
     Removing,
+    /// Its `/tmp` is being deleted.
+    Clearing,
 }
 
 /// A build on this node.
@@ -251,6 +255,7 @@ impl LocalInstance {
             retry_removal_at: None,
             ports_lost: 0,
             is_over_quota: false,
+            clear_reason: None,
             awake: WakeState {
                 last_request: None,
                 until: None,

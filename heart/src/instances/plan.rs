@@ -30,6 +30,8 @@ pub enum HeartAction {
     Kill(InstanceId),
     /// Delete the instance's directory and forget it.
     Remove(InstanceId),
+    /// Delete the instance's `/tmp`.
+    ClearTemporary(InstanceId),
     /// Start a build.
     Build(JobId),
     /// Cancel a running build.
@@ -117,7 +119,7 @@ fn plan_instance(
         let is_wanted = match work {
             Work::LayingOut => desired != DesiredState::Gone,
             Work::Launching => desired == DesiredState::Running,
-            Work::GivingUp | Work::Removing => true,
+            Work::GivingUp | Work::Removing | Work::Clearing => true,
         };
         return (!is_wanted).then_some(HeartAction::GiveUp(id));
     }
@@ -131,6 +133,9 @@ fn plan_instance(
             DesiredState::Gone | DesiredState::LaidOut,
         ) => Some(HeartAction::Stop(id)),
         (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Running) => None,
+        (Condition::Idle, _) if actual.clear_reason.is_some() => {
+            Some(HeartAction::ClearTemporary(id))
+        }
         (Condition::Idle, _) if !actual.is_due(now) && desired != DesiredState::Gone => None,
         (Condition::Idle, DesiredState::Gone) => {
             actual.is_removable(now).then_some(HeartAction::Remove(id))

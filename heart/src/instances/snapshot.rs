@@ -97,7 +97,7 @@ fn state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState 
         Some(Work::Launching) => return InstanceState::Starting,
         Some(Work::GivingUp) => return InstanceState::Stopping,
         Some(Work::Removing) => return InstanceState::Stopped,
-        None => {}
+        Some(Work::Clearing) | None => {}
     }
     match &instance.condition {
         // Hide that other processes listen on the first ports, because another port is tried.

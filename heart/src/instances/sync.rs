@@ -8,11 +8,10 @@
 //! [`MainLoop`] owns the [`Local`], and only it may change that. It never waits for a process, a pacemaker or a disk:
 //! tasks do, and report by events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::assignment::{AssignedInstance, Assignment};
-use common::digest::Digest;
 use common::id::{InstanceId, JobId};
 use common::time::Span;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -191,6 +190,8 @@ impl MainLoop {
             | Event::HealthChanged { .. }
             | Event::CheckFailed { .. }
             | Event::Outgrown { .. }
+            | Event::DiskShort { .. }
+            | Event::Cleared { .. }
             | Event::ToolChosen { .. }
             | Event::BuildChanged { .. } => {}
         }
@@ -287,6 +288,11 @@ impl MainLoop {
                 let application = instance.map(|instance| instance.entry.application);
                 self.local.begin_remove(id);
                 self.executor.remove(application.unwrap_or_default(), id);
+            }
+            HeartAction::ClearTemporary(id) => {
+                if let Some(reason) = self.local.begin_clear(id) {
+                    self.executor.clear_temporary(id, reason);
+                }
             }
             HeartAction::Build(job) => self.build(assignment, job),
             HeartAction::AbortBuild(job) => {
@@ -404,21 +410,7 @@ impl MainLoop {
             .filter(|(_, instance)| instance.entry.is_laid_out && !instance.entry.is_synced)
             .map(|(id, _)| *id)
             .collect();
-        let toolchains = assignment
-            .instances
-            .iter()
-            .flat_map(|assigned| assigned.runtime.toolchains());
-        let packages = assignment
-            .instances
-            .iter()
-            .map(|assigned| &assigned.package);
-        let needed: BTreeSet<Digest> = packages
-            .chain(toolchains.map(|toolchain| &toolchain.package))
-            .chain(assignment.builds.iter().map(|build| &build.source))
-            .map(|package| package.digest.clone())
-            .collect();
-        self.executor
-            .begin_housekeeping(instances, needed, assignment);
+        self.executor.begin_housekeeping(instances, assignment);
     }
 }
 

@@ -354,6 +354,28 @@ impl WorkDirectory {
     pub(crate) fn temporary(&self) -> PathBuf {
         self.root.join("tmp")
     }
+
+    /// The directories with its temporary files. An image has them in its layer, where they, or their parents, could be
+    /// links to the node's files. Blocks.
+    pub(crate) fn all_temporary(&self) -> Vec<PathBuf> {
+        let mut all = vec![self.temporary()];
+        if self.has_image() {
+            let root = self.layer().join(LAYER_FILES);
+            let is_real = |path: &PathBuf| {
+                let mut parts = path.ancestors().take_while(|part| *part != root);
+                parts.all(|part| part.symlink_metadata().is_ok_and(|found| found.is_dir()))
+            };
+            let paths = ["tmp", "var/tmp"].map(|path| root.join(path));
+            all.extend(paths.into_iter().filter(is_real));
+        }
+        all
+    }
+
+    /// The bytes of its temporary files. Blocks.
+    pub(crate) fn temporary_size(&self) -> u64 {
+        let all = self.all_temporary();
+        all.iter().map(|path| host::directory_size(path)).sum()
+    }
 }
 
 /// The files that an instance has changed, in its layer.
@@ -362,6 +384,21 @@ pub(crate) const LAYER_FILES: &str = "files";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn temporary_files_of_an_image_are_in_its_layer_but_not_behind_links() {
+        let data = tempfile::tempdir().unwrap();
+        let directory = WorkDirectory::at(data.path().join("1"));
+        let inside = directory.written().join("tmp");
+        std::fs::create_dir_all(&inside).unwrap();
+        std::fs::create_dir(data.path().join("tmp")).unwrap();
+        std::os::unix::fs::symlink(data.path(), directory.written().join("var")).unwrap();
+        assert_eq!(directory.all_temporary(), [directory.temporary()]);
+
+        std::fs::write(directory.image_config(), "{}").unwrap();
+
+        assert_eq!(directory.all_temporary(), [directory.temporary(), inside]);
+    }
 
     #[test]
     fn only_the_platforms_own_directories_are_run_directories() {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use common::api::disks::{DiskFill, DiskPart};
 use common::id::{ApplicationId, InstanceId, VersionId};
 use host::directory_size;
+use serde_json::Value;
 
 use super::directories::{Directories, WorkDirectory};
 
@@ -41,19 +42,31 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
         let (version, _) = name.split_once('-')?;
         Some(DiskPart::Tree(VersionId(version.parse().ok()?)))
     });
+    add(directories.retained(), &|name| {
+        let record = WorkDirectory::at(directories.retained().join(name)).retention_record();
+        let record: Value = serde_json::from_slice(&std::fs::read(record).ok()?).ok()?;
+        let application = ApplicationId(record["application"].as_u64()?);
+        Some(DiskPart::Retained(application))
+    });
     for (name, path) in entries(&directories.instances()) {
         if let Ok(id) = name.parse().map(InstanceId) {
-            let all = directory_size(&path);
-            let log = directory_size(&WorkDirectory::at(path).log());
-            parts.push((DiskPart::Log(id), log));
-            parts.push((DiskPart::Files(id), all.saturating_sub(log)));
+            let directory = WorkDirectory::at(path);
+            let size = |path: PathBuf| directory_size(&path);
+            let temporary = directory.temporary_size();
+            let written = size(directory.layer()) + size(directory.temporary());
+            parts.extend([
+                (DiskPart::Log(id), size(directory.log())),
+                (DiskPart::Temporary(id), temporary),
+                (DiskPart::Written(id), written.saturating_sub(temporary)),
+                (DiskPart::Files(id), size(directory.code())),
+            ]);
         }
     }
     parts
 }
 
 /// The names and paths in a directory. One that does not exist yet has none.
-fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
+pub(crate) fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|entry| {
         (

@@ -1,10 +1,11 @@
-//! Packages that do not fit on the disk, and packages that must leave it.
+//! Packages that do not fit on the disk, and the files that must leave it.
 
 use std::fs;
 
+use common::api::disks::DiskPart;
 use common::assignment::AssignedInstance;
-use common::id::ApplicationId;
-use common::instance::{FailureCode, InstanceState};
+use common::id::{ApplicationId, InstanceId};
+use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use testing::{SmallDisk, need, require};
 
 use crate::faults::random_text;
@@ -159,4 +160,75 @@ async fn packages_of_a_deleted_application_are_removed_after_a_restart() {
     let is_removed = || (!trees[0].exists()).then_some(());
     eventually("the package is removed", is_removed, String::new).await;
     assert!(trees[1].exists(), "the other one is kept for a rollback");
+}
+
+/// Writes a file below the heart's directory.
+fn write_megabytes(node: &Node, path: &str, count: usize) -> std::path::PathBuf {
+    let file = node.data().join(path);
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(&file, vec![1; count * MEGABYTE]).unwrap();
+    file
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_that_fills_tmp_is_restarted_with_its_other_files_and_a_database_is_not() {
+    let crammed = SmallDiskNode::start().await;
+    let node = &crammed.node;
+    let mut database = node.worker(1, "exec sleep 1000");
+    database.is_server = true;
+    let greedy = node.worker(2, "trap '' TERM; exec sleep 1000");
+    node.pacemaker.assign_instances(vec![database, greedy]);
+    let database = node.wait_for_state(1, InstanceState::Running).await;
+    let greedy = node.wait_for_state(2, InstanceState::Running).await;
+    let upload = write_megabytes(node, "instances/2/code/photo.jpg", 1);
+    let sorted = write_megabytes(node, "instances/1/tmp/sorted", 20);
+
+    let free = usize::try_from(free_bytes(node)).unwrap() / MEGABYTE;
+    let filler = write_megabytes(node, "instances/2/tmp/filler", free - 4);
+
+    let restarted = || {
+        let report = node.pacemaker.instance(InstanceId(2))?;
+        (report.state == InstanceState::Running && report.pid != greedy.pid).then_some(report)
+    };
+    let report = eventually("the instance runs again", restarted, String::new).await;
+    assert!(report.failure.unwrap().message.contains("of files in /tmp"));
+    assert!(!filler.exists() && upload.exists() && sorted.exists());
+    assert_eq!(
+        node.pacemaker.instance(InstanceId(1)).unwrap().pid,
+        database.pid
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn caches_and_the_tmp_of_replaced_instances_are_deleted_without_a_restart() {
+    let crammed = SmallDiskNode::start().await;
+    let node = &crammed.node;
+    let mut replaced = node.worker(1, "exec sleep 1000");
+    replaced.goal = InstanceGoal::Registered;
+    node.pacemaker
+        .assign_instances(vec![replaced, node.worker(2, "exec sleep 1000")]);
+    node.wait_for_state(1, InstanceState::Registered).await;
+    let before = node.wait_for_state(2, InstanceState::Running).await;
+    let old = write_megabytes(node, "instances/1/tmp/old", 5);
+    let used = write_megabytes(node, "instances/2/tmp/used", 8);
+    let cached = write_megabytes(node, "cache/7/npm/module", 5);
+    let pushed = write_megabytes(node, "cache/7/push/object", 1);
+    let parts = heart::disk_parts(&node.data());
+    let temporary = DiskPart::Temporary(InstanceId(2));
+    assert!(
+        parts
+            .iter()
+            .any(|(part, bytes)| *part == temporary && *bytes >= 8_000_000)
+    );
+
+    let free = usize::try_from(free_bytes(node)).unwrap() / MEGABYTE;
+    let data = write_megabytes(node, "data/7/files/video", free - 6);
+
+    let is_freed = || (!old.exists() && !cached.exists()).then_some(());
+    eventually("the space is freed", is_freed, String::new).await;
+    assert!(used.exists() && pushed.exists() && data.exists());
+    assert_eq!(
+        node.pacemaker.instance(InstanceId(2)).unwrap().pid,
+        before.pid
+    );
 }

@@ -121,9 +121,16 @@ fn measure(data: &Path) -> DiskMeasurement {
             ))
         }),
     );
+    let (newer_parts, parts) = parts.into_iter().partition(|(part, _)| {
+        matches!(
+            part,
+            DiskPart::Temporary(_) | DiskPart::Written(_) | DiskPart::Retained(_)
+        )
+    });
     DiskMeasurement {
         fill: heart::disk_fill(data),
         total: host::directory_size(data),
         parts,
+        newer_parts,
     }
 }

@@ -8,8 +8,16 @@ use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 /// The commands that free the space in each column.
-const ADVICE: &str = "To free space: `pm service shell` for data, `pm service backup --delete` for backups and replaced \
-data, and `pm app delete` for an application. On a disk that is over 80 % full, old releases are dropped automatically.\n";
+const ADVICE: &str = "To free space:
+  DATA      delete rows or files in `pm service shell APP`
+  BACKUPS   `pm service backup APP --delete NUMBER`, also for data that a restore replaced
+  VERSIONS  `pm release deregister APP RELEASE` removes an old release's instances
+  LOGS      lower `application.logs.size` in the manifest, then `pm deploy`
+  CACHE     `pm deploy --clean`
+  TMP       `pm app exec APP -- rm /tmp/FILE`; over 80 % full, also `pm restart APP` or `pm stop APP`
+  UNKEPT    `pm app exec APP -- rm FILE`; files of removed instances expire within a week
+  TOOLS     a toolchain is deleted with the last release that uses it, as by `pm app delete APP`
+On a disk that is over 80 % full, old releases are dropped automatically.\n";
 
 pub(super) async fn run(connection: &Connection) -> CommandResult {
     let disks = connection.get(&USAGE, (), USAGE.action).await?;
@@ -49,6 +57,9 @@ fn format_node(disk: &NodeDisk) -> String {
             "VERSIONS",
             "LOGS",
             "CACHE",
+            "TMP",
+            "UNKEPT",
+            "TOOLS",
         ];
         text += &table(&header, disk.applications.iter().map(row));
     }
@@ -56,14 +67,7 @@ fn format_node(disk: &NodeDisk) -> String {
 }
 
 fn row(one: &ApplicationDisk) -> Vec<String> {
-    let sizes = [
-        one.total(),
-        one.data,
-        one.backups,
-        one.versions,
-        one.logs,
-        one.cache,
-    ];
+    let sizes = std::iter::once(one.total()).chain(one.sizes());
     let sizes = sizes.map(|size| {
         if size == 0 {
             "-".to_owned()

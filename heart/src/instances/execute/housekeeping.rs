@@ -40,14 +40,10 @@ impl Executor {
     }
 
     /// Removes the logs and files of deleted applications and services, trees without instances, and packages that
-    /// are not in `needed`. Then makes sure that the directories of `instances` are on disk.
-    pub(crate) fn begin_housekeeping(
-        &self,
-        instances: Vec<InstanceId>,
-        needed: BTreeSet<Digest>,
-        assignment: &Assignment,
-    ) {
+    /// are not needed. Then makes sure that the directories of `instances` are on disk.
+    pub(crate) fn begin_housekeeping(&self, instances: Vec<InstanceId>, assignment: &Assignment) {
         let executor = self.clone();
+        let needed = needed_packages(assignment);
         let deleted = assignment.deleted_applications.clone();
         let directories = deleted_directories(assignment);
         self.spawn(async move {
@@ -100,6 +96,23 @@ impl Executor {
             executor.send_event(Event::Synced { instances: synced }).await;
         });
     }
+}
+
+/// The packages and toolchains that must stay on the node.
+pub(crate) fn needed_packages(assignment: &Assignment) -> BTreeSet<Digest> {
+    let toolchains = assignment
+        .instances
+        .iter()
+        .flat_map(|assigned| assigned.runtime.toolchains());
+    let packages = assignment
+        .instances
+        .iter()
+        .map(|assigned| &assigned.package);
+    packages
+        .chain(toolchains.map(|toolchain| &toolchain.package))
+        .chain(assignment.builds.iter().map(|build| &build.source))
+        .map(|package| package.digest.clone())
+        .collect()
 }
 
 /// The directories of deleted services. Skips directories that are in use, and names that are not plain file names.

@@ -1,16 +1,46 @@
-//! Deletes an instance's directory, and keeps its log and the data that it wrote for a while.
+//! Deletes an instance's `/tmp` or its whole directory, and keeps its log and the data that it wrote for a while.
 
 use std::io;
 
 use common::id::{ApplicationId, InstanceId};
 use host::remove_if_present;
 
-use super::{Executor, Shared};
+use super::{Executor, REMOVALS_MAX, Shared};
 use crate::crash_point::CrashPoint;
 use crate::instances::keep::retained;
 use crate::instances::local::Event;
+use crate::process::ending::log_failed_start;
 
 impl Executor {
+    /// True while the files of an instance are being deleted.
+    pub(crate) fn is_removing(&self) -> bool {
+        self.removals.available_permits() < REMOVALS_MAX
+    }
+
+    /// Deletes the `/tmp` of an instance that has no process, and adds the reason to its log.
+    pub(crate) fn clear_temporary(&self, instance: InstanceId, reason: String) {
+        let executor = self.clone();
+        self.spawn(async move {
+            tracing::warn!(%instance, %reason, "deleting an instance's /tmp");
+            let _permit = executor.removals.acquire().await;
+            let directory = executor.directories.instance(instance);
+            let cleared = host::blocking(move || {
+                // The directories stay, because an image may lack them.
+                for temporary in &directory.all_temporary() {
+                    for path in logs::list(temporary)? {
+                        remove_if_present(&path)?;
+                    }
+                }
+                log_failed_start(&directory, &reason);
+                Ok(())
+            });
+            if let Err(error) = cleared.await {
+                tracing::error!(%instance, %error, "could not delete an instance's /tmp");
+            }
+            executor.send_event(Event::Cleared { instance }).await;
+        });
+    }
+
     /// Deletes the directory of an instance that has no process.
     pub(crate) fn remove(&self, application: ApplicationId, instance: InstanceId) {
         let executor = self.clone();

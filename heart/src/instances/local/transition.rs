@@ -72,6 +72,20 @@ pub enum Event {
         /// How much it wrote.
         failure: Failure,
     },
+    /// The disk needs the space of an instance's `/tmp`.
+    DiskShort {
+        /// The instance.
+        instance: InstanceId,
+        /// Its main process at the time of the decision.
+        pid: Option<u32>,
+        /// The explanation for users.
+        failure: Failure,
+    },
+    /// The deletion of an instance's `/tmp` has ended.
+    Cleared {
+        /// The instance.
+        instance: InstanceId,
+    },
     /// A process exited with code 0 by itself. [`Event::Ended`] follows.
     Succeeded {
         /// The instance.
@@ -170,6 +184,12 @@ impl Local {
                 local.is_over_quota = true;
                 local.check_failed(failure);
             }),
+            Event::DiskShort {
+                instance,
+                pid,
+                failure,
+            } => self.update(instance, |local| local.on_disk_short(pid, failure)),
+            Event::Cleared { instance } => self.update(instance, |local| local.work = None),
             Event::Ended {
                 instance,
                 run,
@@ -276,6 +296,16 @@ impl Local {
     /// Records that an instance is being removed.
     pub fn begin_remove(&mut self, instance: InstanceId) {
         self.update(instance, |local| local.work = Some(Work::Removing));
+    }
+
+    /// Records that an instance's `/tmp` is being deleted, and returns the reason.
+    pub fn begin_clear(&mut self, instance: InstanceId) -> Option<String> {
+        let local = self.instances.get_mut(&instance)?;
+        let reason = local.clear_reason.take()?;
+        local.work = Some(Work::Clearing);
+        // Startup commands and templates may have written files there.
+        local.entry.needs_startup = true;
+        Some(reason)
     }
 
     /// Records that a build has started.
@@ -469,6 +499,15 @@ impl LocalInstance {
                 process: process.clone(),
                 failure,
             };
+        }
+    }
+
+    /// Ignores the event if the instance has started or ended since the decision.
+    fn on_disk_short(&mut self, pid: Option<u32>, failure: Failure) {
+        let process = self.condition.process();
+        if self.work.is_none() && process.map(|process| process.application.pid) == pid {
+            self.clear_reason = Some(failure.message.clone());
+            self.check_failed(failure);
         }
     }
 

@@ -331,6 +331,7 @@ impl Model {
                     self.local.begin_remove(id);
                     id
                 }
+                HeartAction::ClearTemporary(_) => unreachable!("the model has no disk"),
                 HeartAction::Build(_)
                 | HeartAction::AbortBuild(_)
                 | HeartAction::ForgetBuild(_) => {
@@ -371,6 +372,7 @@ impl Model {
                 instance,
                 is_gone: succeeds,
             },
+            (Some(Work::Clearing), _) => Event::Cleared { instance },
             (None, Condition::Idle) => return,
             (None, Condition::Starting(_)) if succeeds => Event::Passed {
                 instance,

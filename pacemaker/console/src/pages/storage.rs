@@ -121,12 +121,12 @@ fn disk(node: &NodeDisk) -> Markup {
                 table .rows {
                     thead { tr {
                         th { "Application" } th { "Total" }
-                        @for name in ["Data", "Backups", "Releases", "Logs", "Build cache"] { th .wide { (name) } }
+                        @for name in ["Data", "Backups", "Releases", "Logs", "Build cache", "/tmp", "Unkept files", "Toolchains"] { th .wide { (name) } }
                     } }
                     tbody { @for one in &node.applications { tr {
                         th scope="row" { (one.name) " " span .hint { (one.workspace) } }
                         td { (ByteSize(one.total()).to_string()) }
-                        @for size in [one.data, one.backups, one.versions, one.logs, one.cache] { td .wide { (ByteSize(size).to_string()) } }
+                        @for size in one.sizes() { td .wide { (ByteSize(size).to_string()) } }
                     } } }
                 }
             }

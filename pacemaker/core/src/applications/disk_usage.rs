@@ -52,7 +52,12 @@ impl State {
             }
             for version in application.versions.values() {
                 owners.versions.insert(version.id, *id);
-                for package in version.packages() {
+                for toolchain in version.spec.toolchains() {
+                    owners
+                        .packages
+                        .insert(&toolchain.package.digest, (*id, |row| &mut row.toolchains));
+                }
+                for package in version.own_packages() {
                     owners
                         .packages
                         .insert(&package.digest, (*id, |row| &mut row.versions));
@@ -68,7 +73,7 @@ impl State {
         measured: &DiskMeasurement,
     ) -> Vec<ApplicationDisk> {
         let mut rows: BTreeMap<ApplicationId, ApplicationDisk> = BTreeMap::new();
-        for (part, bytes) in &measured.parts {
+        for (part, bytes) in measured.parts.iter().chain(&measured.newer_parts) {
             let owner = self.owner_of(owners, part);
             let Some(((id, empty), column)) =
                 owner.and_then(|(id, column)| Some((self.empty_row(id)?, column)))
@@ -90,6 +95,9 @@ impl State {
             DiskPart::Cache(id) => (*id, |row| &mut row.cache),
             DiskPart::OldLogs(id) => (*id, |row| &mut row.logs),
             DiskPart::Log(id) => (instance_owner(id)?, |row| &mut row.logs),
+            DiskPart::Temporary(id) => (instance_owner(id)?, |row| &mut row.temporary),
+            DiskPart::Written(id) => (instance_owner(id)?, |row| &mut row.unkept),
+            DiskPart::Retained(id) => (*id, |row| &mut row.unkept),
             DiskPart::Files(id) => (instance_owner(id)?, |row| &mut row.versions),
             DiskPart::Tree(id) => (*owners.versions.get(id)?, |row| &mut row.versions),
             DiskPart::Package(digest) => *owners.packages.get(digest)?,
@@ -109,6 +117,9 @@ impl State {
             versions: 0,
             logs: 0,
             cache: 0,
+            temporary: 0,
+            unkept: 0,
+            toolchains: 0,
         };
         Some((id, row))
     }

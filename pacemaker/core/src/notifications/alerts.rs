@@ -505,10 +505,9 @@ impl State {
     /// One alert while the authority keeps refusing hostnames, or limits their rate, which lasts hours or days.
     fn refused_certificate(&self) -> Option<Alert> {
         let (name, failure) = self.certificates.failures.iter().find(|(name, failure)| {
-            let limited = failure
-                .again
-                .since(failure.limited_since.unwrap_or(failure.again));
-            (failure.count > 1 || limited >= LASTING_LIMIT) && self.is_certified(name)
+            let since = failure.limited_since.unwrap_or(failure.again);
+            let is_lasting = failure.again.since(since) >= LASTING_LIMIT;
+            (failure.count > 1 || is_lasting) && self.is_certified(name)
         })?;
         let text = format!(
             "`{name}`: {}\n`pm domain cert list` shows all hostnames that wait.",

@@ -348,3 +348,19 @@ fn returning_to_registered_clears_failures() {
     assert_eq!(local_instance(&local).retry_at, None);
     assert_eq!(local_instance(&local).entry.restarts, 0);
 }
+
+#[test]
+fn instance_that_has_started_meanwhile_keeps_its_tmp() {
+    let (mut local, assigned) = node();
+    launch(&mut local, &assigned, Moment(0));
+    let before = local.clone();
+
+    let event = Event::DiskShort {
+        instance: ONE,
+        pid: None,
+        failure: failure(FailureCode::Disk, "full"),
+    };
+    local.apply(event, Moment(1));
+
+    assert_eq!(local, before);
+}

@@ -1,0 +1,232 @@
+//! Frees space shortly before the disk is full, so that one application's `/tmp` cannot stop its neighbors' writes.
+//!
+//! [`pressure`] decides. The guard deletes caches itself. It leaves each `/tmp` to the main loop, which knows when an
+//! instance has no process. Managed servers, and all other files of instances, are never touched.
+
+mod pressure;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+
+use common::api::disks::DiskFill;
+use common::id::{ApplicationId, InstanceId};
+use common::instance::{FailureCode, InstanceGoal, InstanceState};
+use common::size::ByteSize;
+use rustix::process::Signal;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use self::pressure::DiskPressure;
+use super::execute::{Executor, needed_packages};
+use super::local::Event;
+use super::snapshot::Snapshot;
+use crate::builds::cache::Cache;
+use crate::cluster::follow::Assignments;
+use crate::failure::failure;
+use crate::machine::directories::WorkDirectory;
+use crate::machine::disk_usage::{disk_fill, entries};
+use crate::process::shim::{self, ProcessRecord, StoredSpecification};
+use crate::runtimes::SERVER_PREFIX;
+
+/// The time between two cleanups while the pressure does not rise.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+/// A stopped instance keeps a smaller `/tmp`, because deleting it would not help.
+const WORTHWHILE_BYTES: u64 = 1 << 20;
+
+/// Watches the disk of the heart's data directory.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskGuard {
+    pub(crate) executor: Executor,
+    pub(crate) assignments: Assignments,
+    pub(crate) snapshot: watch::Receiver<Snapshot>,
+}
+
+/// An instance whose `/tmp` may be deleted.
+#[derive(Clone, Copy, Debug)]
+struct TemporaryOwner {
+    id: InstanceId,
+    pid: Option<u32>,
+    /// True if it has been replaced or stopped, and its process has ended.
+    is_stopped: bool,
+}
+
+impl DiskGuard {
+    /// Runs until the agent shuts down.
+    pub(crate) async fn run(self) {
+        let shutdown = &self.executor.shutdown;
+        while let Some(Err(error)) = shutdown.run_until_cancelled(self.watch()).await {
+            tracing::error!(%error, "could not check the free disk space");
+            shutdown
+                .run_until_cancelled(host::delay(CLEANUP_INTERVAL))
+                .await;
+        }
+    }
+
+    async fn watch(&self) -> io::Result<()> {
+        let (mut cleaned_for, mut cleaned_at) = (DiskPressure::None, Instant::now());
+        let mut deletion: Option<JoinHandle<()>> = None;
+        // The fill at the last search that found no culprit. Searches walk files, so a quiet disk gets few of them.
+        let mut searched: Option<DiskFill> = None;
+        let mut fill = self.fill().await?;
+        loop {
+            host::delay(pressure::delay(fill)).await;
+            let before = fill;
+            fill = self.fill().await?;
+            let level = DiskPressure::of(fill);
+            let is_deleting = deletion.as_ref().is_some_and(|task| !task.is_finished());
+            if level > cleaned_for || cleaned_at.elapsed() >= CLEANUP_INTERVAL {
+                if level >= DiskPressure::High && !is_deleting {
+                    let guard = self.clone();
+                    deletion = Some(spawn_blocking(move || guard.delete_caches()));
+                }
+                if level >= DiskPressure::Crowded {
+                    self.clear_stopped().await?;
+                }
+                (cleaned_for, cleaned_at, searched) = (level, Instant::now(), None);
+                continue;
+            }
+            let is_freeing = is_deleting || self.executor.is_removing();
+            let should_wait = is_freeing && pressure::can_wait(before, fill);
+            let has_news = searched.is_none_or(|searched| pressure::has_grown(searched, fill));
+            if level < DiskPressure::Critical {
+                searched = None;
+            } else if has_news && !should_wait {
+                let has_culprit = self.clear_largest().await?;
+                searched = (!has_culprit).then_some(fill);
+            }
+        }
+    }
+
+    async fn fill(&self) -> io::Result<DiskFill> {
+        let root = self.executor.directories.root().to_owned();
+        host::blocking(move || Ok(disk_fill(&root))).await
+    }
+
+    /// The assigned instances, except managed servers and instances that are about to start.
+    fn owners(&self) -> Vec<TemporaryOwner> {
+        let assignment = self.assignments.borrow().clone();
+        let goals: BTreeMap<InstanceId, InstanceGoal> = assignment
+            .iter()
+            .flat_map(|assignment| &assignment.instances)
+            .filter(|assigned| !assigned.is_server)
+            // Older pacemakers do not mark servers.
+            .filter(|assigned| !assigned.runtime.plugin.as_str().starts_with(SERVER_PREFIX))
+            .map(|assigned| (assigned.id, assigned.goal))
+            .collect();
+        let snapshot = self.snapshot.borrow();
+        let owners = snapshot.instances.iter().filter_map(|report| {
+            let (id, pid) = (report.id, report.pid);
+            let is_stopped = *goals.get(&id)? == InstanceGoal::Registered && pid.is_none();
+            let has_run = matches!(report.state, InstanceState::Running | InstanceState::Failed);
+            (is_stopped || has_run || pid.is_some()).then_some(TemporaryOwner {
+                id,
+                pid,
+                is_stopped,
+            })
+        });
+        owners.collect()
+    }
+
+    async fn measure(&self, owners: &[TemporaryOwner]) -> io::Result<Vec<u64>> {
+        let directories = &self.executor.directories;
+        let all = owners.iter().map(|owner| directories.instance(owner.id));
+        let all: Vec<_> = all.collect();
+        host::blocking(move || Ok(all.iter().map(WorkDirectory::temporary_size).collect())).await
+    }
+
+    async fn clear_stopped(&self) -> io::Result<()> {
+        let mut owners = self.owners();
+        owners.retain(|owner| owner.is_stopped);
+        let sizes = self.measure(&owners).await?;
+        for (owner, bytes) in owners.into_iter().zip(sizes) {
+            if bytes >= WORTHWHILE_BYTES {
+                self.clear(owner, bytes).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if no `/tmp` is worth it.
+    async fn clear_largest(&self) -> io::Result<bool> {
+        let owners = self.owners();
+        let sizes = self.measure(&owners).await?;
+        // Space may have been freed during the measurement.
+        let chosen = pressure::choose(&sizes, self.fill().await?);
+        if let Some(index) = chosen {
+            self.clear(owners[index], sizes[index]).await;
+        }
+        Ok(chosen.is_some())
+    }
+
+    /// Asks the main loop to delete an instance's `/tmp`. Kills its processes, which could fill the disk within their
+    /// grace period.
+    async fn clear(&self, owner: TemporaryOwner, bytes: u64) {
+        let (instance, pid, size) = (owner.id, owner.pid, ByteSize(bytes));
+        let remedy = if pid.is_some() {
+            "it was restarted without them; make the application delete its temporary files, or enlarge the disk"
+        } else {
+            "they were deleted"
+        };
+        let text = format!(
+            "the machine's disk was nearly full, and the instance had {size} of files in /tmp: {remedy}"
+        );
+        let failure = failure(FailureCode::Disk, text);
+        self.executor
+            .send_event(Event::DiskShort {
+                instance,
+                pid,
+                failure,
+            })
+            .await;
+        let Some(pid) = pid else { return };
+        let guard = self.clone();
+        if let Err(error) = host::blocking(move || guard.kill(instance, pid)).await {
+            tracing::warn!(%instance, %error, "could not kill an instance that fills the disk: stopping it instead");
+        }
+    }
+
+    /// Kills the run with this main process, but no later run. Blocks.
+    fn kill(&self, instance: InstanceId, pid: u32) -> io::Result<()> {
+        let run = self.executor.directories.instance(instance).run();
+        let sandbox = StoredSpecification::read(&run)?.specification.sandbox;
+        let process = ProcessRecord::read(&run)?.filter(|process| process.application.pid == pid);
+        let Some(process) = process else {
+            return Ok(());
+        };
+        match sandbox.and_then(|sandbox| sandbox.group) {
+            Some(group) if group.signal(Signal::KILL).is_ok() => Ok(()),
+            _ => shim::kill_tree_of(&run, instance, &process),
+        }
+    }
+
+    /// Deletes unused packages and toolchains, pulled layers, and the caches that no build is using. Blocks.
+    fn delete_caches(&self) {
+        let newest = || self.assignments.borrow().clone();
+        let Some(assignment) = newest() else { return };
+        if let Err(error) = self
+            .executor
+            .packages
+            .evict(&needed_packages(&assignment), &[])
+        {
+            tracing::warn!(%error, "could not remove unused packages");
+        }
+        for (name, path) in entries(&self.executor.directories.caches()) {
+            let Ok(application) = name.parse().map(ApplicationId) else {
+                continue;
+            };
+            // The cache without an application holds the downloads of toolchains.
+            let lock = (application.0 == 0).then(|| self.executor.fetched_toolchains.try_lock());
+            let is_building = newest().is_some_and(|assignment| {
+                assignment
+                    .builds
+                    .iter()
+                    .any(|build| build.subject.application_id == application)
+            });
+            let is_used = is_building || matches!(lock, Some(Err(_)));
+            if !is_used && let Err(error) = Cache(path).clear() {
+                tracing::warn!(%application, %error, "could not delete a build cache");
+            }
+        }
+    }
+}
