@@ -9,9 +9,11 @@ use std::{fs, io};
 
 use crate::machine::control_groups::{CONTROLLERS, ROOT, v1_paths};
 
-/// The kernel's default weight in version 2.
-const DEFAULT_WEIGHT: u64 = 100;
-/// The same in version 1.
+/// The unit of weights in version 2, where these groups compete with the agent's whole slice, which has 100. Both
+/// priorities together have as much, so the agent gets at least half. A heavier slice for the agent would not help an
+/// upgraded machine: systemd keeps a service in its old slice as long as one of its shims runs.
+const WEIGHT_UNIT: u64 = 20;
+/// The unit in version 1, where these groups are inside the agent's: the weight of one thread.
 const DEFAULT_SHARES: u64 = 1024;
 
 /// The CPU priority of a run.
@@ -31,7 +33,7 @@ impl Priority {
         }
     }
 
-    /// The weight of all its runs together, in ordinary processes or groups. Instances get no more than four, because
+    /// The weight of all its runs together, in the units above. Instances get no more than four, because
     /// the agent competes with them, and it routes their requests and must report in time.
     const fn weight(self) -> u64 {
         match self {
@@ -54,10 +56,7 @@ impl Priority {
         };
         for path in paths.values() {
             create(path)?;
-            for (name, unit) in [
-                ("cpu.weight", DEFAULT_WEIGHT),
-                ("cpu.shares", DEFAULT_SHARES),
-            ] {
+            for (name, unit) in [("cpu.weight", WEIGHT_UNIT), ("cpu.shares", DEFAULT_SHARES)] {
                 let file = path.with_file_name(name);
                 if file.exists() {
                     fs::write(&file, (self.weight() * unit).to_string())
@@ -120,4 +119,17 @@ fn enable_controllers(path: &Path) -> Result<(), String> {
 fn create(path: &Path) -> Result<(), String> {
     fs::create_dir_all(path)
         .map_err(|error| format!("could not create {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// S4
+    #[test]
+    fn instances_and_builds_together_do_not_outweigh_the_slice_of_the_agent() {
+        let units = Priority::Serving.weight() + Priority::Background.weight();
+
+        assert!(units * WEIGHT_UNIT <= 100);
+    }
 }

@@ -110,6 +110,7 @@ fn package_installs_the_unit_file_config_docs_and_completions() -> Result<()> {
             "usr/share/fish/vendor_completions.d/pm.fish",
             "complete -c pm",
         ),
+        ("etc/needrestart/conf.d/paasmaker.conf", "override_rc"),
         ("usr/share/doc/paasmaker/copyright", "Apache"),
         ("usr/share/doc/paasmaker/README.md", "# Paasmaker"),
         (

@@ -24,6 +24,8 @@ pub(super) const UNIT: &str = "/etc/systemd/system/paasmaker.service";
 pub(super) const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
 /// The first line of a unit that may be replaced.
 const UNIT_MARKER: &str = "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
+const NEEDRESTART: &str = "/etc/needrestart/conf.d/paasmaker.conf";
+const NEEDRESTART_RULE: &[u8] = include_bytes!("../../../../packaging/needrestart.conf");
 const CONFIGURATION: &str = "/etc/paasmaker/paasmaker.yml";
 const ENVIRONMENT: &str = "/etc/paasmaker/environment";
 /// The settings on which the steps depend, as variables without `PM_`.
@@ -142,6 +144,7 @@ pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
     if !has_unit() {
         write_unit()?;
     }
+    exempt_from_needrestart(Path::new(NEEDRESTART))?;
     if is_node && target.exists() {
         return Ok(current_exe);
     }
@@ -158,8 +161,33 @@ pub(super) fn has_own_unit() -> bool {
     fs::read_to_string(UNIT).is_ok_and(|text| text.starts_with(UNIT_MARKER))
 }
 
-/// Removes the unit, if `pm up` has written it.
+/// Writes the rule even without needrestart, which may be installed later. An existing file stays as it is.
+fn exempt_from_needrestart(file: &Path) -> CommandResult {
+    if file.exists() {
+        return Ok(());
+    }
+    replace(file, NEEDRESTART_RULE, 0o644)
+        .map_err(|error| CommandError::file(format!("write {}", file.display()), &error))
+}
+
+/// Removes the rule unless it was edited, and its two directories if they are empty then.
+fn remove_needrestart_rule(file: &Path) -> io::Result<()> {
+    if fs::read(file).is_ok_and(|rule| rule == NEEDRESTART_RULE) {
+        fs::remove_file(file)?;
+        // A directory with needrestart's own files stays.
+        for directory in file.ancestors().skip(1).take(2) {
+            fs::remove_dir(directory).ok();
+        }
+    }
+    Ok(())
+}
+
+/// Removes the unit and its rule for needrestart, if `pm up` has written them.
 pub(super) fn remove_unit() -> CommandResult {
+    if !Path::new(PACKAGE_UNIT).exists() {
+        remove_needrestart_rule(Path::new(NEEDRESTART))
+            .map_err(|error| CommandError::file(format!("remove {NEEDRESTART}"), &error))?;
+    }
     if has_own_unit() {
         fs::remove_file(UNIT)
             .map_err(|error| CommandError::file(format!("remove {UNIT}"), &error))?;
@@ -215,6 +243,7 @@ pub(super) async fn start(data: &Path) -> CommandResult {
 
 /// Installs this program, and restarts the agent while its router's `ports` stay open.
 pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
+    exempt_from_needrestart(Path::new(NEEDRESTART))?;
     if let Some(running) = running_program().filter(|running| !is_this_program(running)) {
         let saved = File::open(running).and_then(|old| replace(Path::new(PREVIOUS), old, 0o755));
         saved.map_err(|error| CommandError::file("keep the previous pm", &error))?;
@@ -296,6 +325,23 @@ pub(super) fn run(command: &mut Command) -> CommandResult<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// X16
+    #[test]
+    fn rule_for_needrestart_is_removed_without_a_trace_unless_it_was_edited() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("needrestart/conf.d/paasmaker.conf");
+
+        exempt_from_needrestart(&file).unwrap();
+        assert_eq!(fs::read(&file).unwrap(), NEEDRESTART_RULE);
+        remove_needrestart_rule(&file).unwrap();
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+
+        replace(&file, &b"# edited"[..], 0o644).unwrap();
+        exempt_from_needrestart(&file).unwrap();
+        remove_needrestart_rule(&file).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "# edited");
+    }
 
     #[test]
     fn settings_are_found_as_flags_and_variables_but_not_in_comments() {

@@ -39,8 +39,8 @@ async fn instances_get_four_times_the_cpu_weight_of_builds() {
 
     let group = group(&node, "cpu");
     let top = group.ancestors().nth(3).unwrap();
-    let (file, ordinary) = if version == 2 {
-        ("cpu.weight", 100)
+    let (file, unit) = if version == 2 {
+        ("cpu.weight", 20)
     } else {
         ("cpu.shares", 1024)
     };
@@ -50,7 +50,7 @@ async fn instances_get_four_times_the_cpu_weight_of_builds() {
     });
 
     assert!(group.starts_with(top.join("paasmaker")));
-    assert_eq!(weights, [4 * ordinary, ordinary]);
+    assert_eq!(weights, [4 * unit, unit]);
 }
 
 /// A memory limit on a heart's group, which is a small machine to its instances.
