@@ -17,6 +17,7 @@ mod ruby;
 pub mod server;
 mod shell;
 mod static_files;
+mod version_query;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,8 +37,8 @@ use crate::failure::{disk_failure, failure, failure_of};
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::COMMANDS;
 
-pub(crate) use installed::record_missing_sandboxes;
 pub use installed::search_again;
+pub(crate) use installed::{record_missing_sandboxes, wait_for_versions};
 pub use language::{Installed, Language, Version};
 pub(crate) use managed::SERVER_PREFIX;
 pub use managed::is_managed_server;

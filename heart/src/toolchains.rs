@@ -19,16 +19,21 @@ use crate::packages::fetch::Lease;
 use crate::sandbox::Mount;
 
 pub(crate) use self::listing::list_versions;
-pub(crate) use self::script::OriginScript;
+pub(crate) use self::script::{LIST_TIMEOUT, OriginScript};
 pub(crate) use self::updates::watch_updates;
 
 impl Shared {
-    /// Makes sure that the toolchains of a runtime are on this node, and keeps them there for the caller.
+    /// Makes sure that the toolchains of a runtime are on this node, and keeps them there for the caller. If the
+    /// runtime uses the node's own programs, waits until their versions are known.
     pub(crate) async fn hold_toolchains(
         &self,
         runtime: Option<&RuntimeSpec>,
         cancelled: &CancellationToken,
     ) -> Result<Vec<Lease>, Failure> {
+        if let Some(runtime) = runtime.filter(|runtime| !runtime.has_own_language()) {
+            let known = crate::runtimes::wait_for_versions(runtime.plugin.as_str());
+            cancelled.run_until_cancelled(known).await;
+        }
         let mut leases = Vec::new();
         for toolchain in runtime.into_iter().flat_map(RuntimeSpec::toolchains) {
             leases.push(self.packages.ensure(&toolchain.package, cancelled).await?);

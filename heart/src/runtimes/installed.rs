@@ -1,13 +1,14 @@
 //! The versions of languages and servers on this machine, including those that are installed while the agent runs.
 //!
 //! A version is never forgotten before the agent restarts: a program that is being updated, or is slow to print its
-//! version, must not cost running applications their node.
+//! version, must not cost running applications their node. The search for a language is repeated until all its
+//! programs have answered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
@@ -16,27 +17,60 @@ use super::{Installed, Language, Versions, runtimes};
 /// These change at the end of an installation, when a program has its libraries.
 const PACKAGE_DATABASES: [&str; 2] = ["/var/lib/dpkg/status", "/var/lib/rpm/rpmdb.sqlite"];
 
+/// The time for which a slow program delays starts and builds. After that, it must not block its language's others.
+const SLOW_LIMIT: Duration = Duration::from_mins(2);
+/// The time between two looks at the search meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The machine is searched on first use.
-static KNOWN: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::run()));
+static KNOWN: LazyLock<Mutex<Search>> =
+    LazyLock::new(|| Mutex::new(Search::default().repeat(modified())));
 
 /// False once the heart has found that it cannot build sandboxes.
 static HAS_SANDBOXES: AtomicBool = AtomicBool::new(true);
 
+#[derive(Clone, Default)]
 struct Search {
     /// The times of the directories before the search.
     modified: Vec<SystemTime>,
     /// The versions of each runtime, oldest first.
     versions: BTreeMap<&'static str, Vec<Installed>>,
+    /// The value of `HAS_SANDBOXES` before the search.
+    has_sandboxes: bool,
+    /// The runtimes with a program that has not answered yet, and since when.
+    slow: BTreeMap<&'static str, Instant>,
 }
 
 impl Search {
-    fn run() -> Self {
-        Self {
-            modified: modified(),
-            versions: languages()
-                .map(|(name, language)| (name, language.installed()))
-                .collect(),
+    /// Searches for the slow languages, or for all if the directories have changed.
+    fn repeat(mut self, modified: Vec<SystemTime>) -> Self {
+        self.has_sandboxes = has_sandboxes();
+        for (name, language) in languages() {
+            if self.modified == modified && !self.slow.contains_key(name) {
+                continue;
+            }
+            let found = language.installed();
+            if found.is_complete {
+                self.slow.remove(name);
+            } else if let Entry::Vacant(entry) = self.slow.entry(name) {
+                tracing::warn!(runtime = name, "a program is slow to print its version");
+                entry.insert(Instant::now());
+            }
+            let mut all = found.installed;
+            all.extend(self.versions.remove(name).unwrap_or_default());
+            all.sort_by(|left, right| left.version.cmp(&right.version));
+            all.dedup_by(|left, right| left.version == right.version);
+            self.versions.insert(name, all);
         }
+        Self { modified, ..self }
+    }
+}
+
+/// Waits while the agent's search for a runtime is incomplete, so that a slow version is not taken for a missing one.
+pub(crate) async fn wait_for_versions(runtime: &str) {
+    let slow_since = || KNOWN.lock().slow.get(runtime).copied();
+    while slow_since().is_some_and(|since| since.elapsed() < SLOW_LIMIT) {
+        host::delay(POLL_INTERVAL).await;
     }
 }
 
@@ -50,18 +84,14 @@ pub(super) fn versions(runtime: &str) -> Vec<Installed> {
         .unwrap_or_default()
 }
 
-/// Searches the machine if its directories of programs have changed, and returns true then. Blocks.
+/// Searches the machine if its directories have changed or a program was slow, and returns true then. Blocks.
 pub fn search_again() -> bool {
-    let modified = modified();
-    if KNOWN.lock().modified == modified {
+    let (modified, known) = (modified(), KNOWN.lock().clone());
+    if known.modified == modified && known.slow.is_empty() && known.has_sandboxes == has_sandboxes()
+    {
         return false;
     }
-    let mut search = Search::run();
-    for (runtime, found) in &mut search.versions {
-        found.extend(versions(runtime));
-        found.sort_by(|one, other| one.version.cmp(&other.version));
-        found.dedup_by(|one, other| one.version == other.version);
-    }
+    let search = known.repeat(modified);
     *KNOWN.lock() = search;
     true
 }
@@ -74,7 +104,6 @@ pub(super) fn has_sandboxes() -> bool {
 /// Makes the agent describe its node again. Its first description is older than the heart's test of sandboxes.
 pub(crate) fn record_missing_sandboxes() {
     HAS_SANDBOXES.store(false, Ordering::Relaxed);
-    KNOWN.lock().modified.clear();
 }
 
 fn languages() -> impl Iterator<Item = (&'static str, &'static Language)> {

@@ -6,16 +6,26 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{env, fmt};
 
 use derive_more::Into;
 
-/// How long to wait for programs to print their versions. A slower one is probably on a disk that does not respond,
-/// but the node has to start anyway.
+use super::version_query::VersionQuery;
+
+/// The time that one search waits for programs to print their versions. The node has to start even if a disk does not
+/// respond, so slower programs are left to the next search.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// The most searches before a choice among versions: two minutes, which is enough for a machine that swaps.
+const SEARCHES_MAX: u32 = 24;
+
+/// The result of one search for a language.
+pub(super) struct FoundVersions {
+    /// The versions, oldest first.
+    pub(super) installed: Vec<Installed>,
+    /// False if a program has not answered yet.
+    pub(super) is_complete: bool,
+}
 
 /// A language, with how to find and use its versions.
 #[derive(Debug)]
@@ -132,8 +142,8 @@ pub(super) fn prefixes(installed: &[Installed]) -> Vec<String> {
 impl Language {
     /// All installed versions on this machine. If one is installed several times, the first program wins, and the
     /// `PATH` comes first.
-    pub(crate) fn installed(&self) -> Vec<Installed> {
-        self.installed_in(&self.directories())
+    pub(super) fn installed(&self) -> FoundVersions {
+        self.search(&self.directories())
     }
 
     /// The directories that may have its program.
@@ -149,8 +159,17 @@ impl Language {
         directories
     }
 
-    /// The versions in these directories, oldest first.
-    pub(super) fn installed_in(&self, directories: &[PathBuf]) -> Vec<Installed> {
+    /// All versions in these directories, oldest first. Fails rather than leave out a slow program.
+    pub(super) fn installed_in(&self, directories: &[PathBuf]) -> io::Result<Vec<Installed>> {
+        let mut searches = (0..SEARCHES_MAX).map(|_| self.search(directories));
+        let complete = searches.find(|found| found.is_complete);
+        complete.map(|found| found.installed).ok_or_else(|| {
+            let reason = format!("`{}` did not print its version in time", self.program);
+            io::Error::new(io::ErrorKind::TimedOut, reason)
+        })
+    }
+
+    fn search(&self, directories: &[PathBuf]) -> FoundVersions {
         let mut programs = Vec::new();
         for program in directories.iter().flat_map(|path| self.programs(path)) {
             if !programs.contains(&program) {
@@ -159,13 +178,18 @@ impl Language {
         }
         // Ask all at the same time, so that this takes no longer than the slowest.
         let deadline = Instant::now() + ANSWER_LIMIT;
-        let answers: Vec<VersionOutput> = programs
+        let queries: Vec<_> = programs
             .iter()
-            .map(|program| query_version(program, self.version_flag))
+            .map(|program| VersionQuery::start(program, self.version_flag))
             .collect();
+        let outputs: Vec<_> = queries.iter().map(|query| query.output(deadline)).collect();
+        let is_complete = outputs.iter().all(Option::is_some);
         let mut found = BTreeMap::new();
-        for (program, answer) in programs.into_iter().zip(answers) {
-            if let Some(version) = version_in(&answer, &program, deadline)
+        for (program, output) in programs.into_iter().zip(outputs) {
+            if is_complete {
+                VersionQuery::forget(&program);
+            }
+            if let Some(version) = output.as_deref().and_then(Version::from_output)
                 && version.0.as_slice() >= self.oldest
                 && let Entry::Vacant(entry) = found.entry(version)
             {
@@ -173,9 +197,11 @@ impl Language {
             }
         }
         let found = found.into_iter();
-        found
-            .map(|(version, program)| Installed { version, program })
-            .collect()
+        let installed = found.map(|(version, program)| Installed { version, program });
+        FoundVersions {
+            installed: installed.collect(),
+            is_complete,
+        }
     }
 
     /// The language's programs in a directory. Scripts are skipped, because they only choose one of the others each
@@ -252,35 +278,10 @@ fn is_script(path: &Path) -> bool {
     read.is_ok() && start == *b"#!"
 }
 
-/// Receives the output of a program that prints its version.
-type VersionOutput = mpsc::Receiver<io::Result<Output>>;
-
-/// Makes a program print its version.
-fn query_version(program: &Path, version_flag: &str) -> VersionOutput {
-    let mut command = Command::new(program);
-    command.arg(version_flag).stdin(Stdio::null());
-    let (sender, receiver) = mpsc::channel();
-    std::thread::spawn(move || sender.send(command.output()));
-    receiver
-}
-
-fn version_in(answer: &VersionOutput, program: &Path, deadline: Instant) -> Option<Version> {
-    let program = program.display();
-    match answer.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-        Ok(Ok(output)) => Version::from_output(&String::from_utf8_lossy(&output.stdout)),
-        Ok(Err(error)) => {
-            tracing::warn!(%program, %error, "could not ask a program for its version");
-            None
-        }
-        Err(_) => {
-            tracing::warn!(%program, "a program did not print its version in time");
-            None
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
 
     fn installed(versions: &[&str]) -> Vec<Installed> {
@@ -375,7 +376,7 @@ mod tests {
             oldest,
             ..Language::DEFAULT
         };
-        let found = |oldest| tar(oldest).installed_in(&["/bin".into()]).len();
+        let found = |oldest| tar(oldest).installed_in(&["/bin".into()]).unwrap().len();
 
         assert_eq!((found(&[1]), found(&[99])), (1, 0));
     }

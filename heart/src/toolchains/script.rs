@@ -30,8 +30,9 @@ use crate::sandbox::{MemoryRank, Mount, Priority};
 
 /// The owner of the files, and of the cache with the installer and the lists of packages. Real IDs start at 1.
 const NO_APPLICATION: ApplicationId = ApplicationId(0);
-/// The time limit for a list of versions. A firewall that drops packets must not keep a build waiting for long.
-const LIST_TIMEOUT: Span = Span::seconds(150);
+/// The time limit for a list of versions. The first listing also installs the installer, which takes minutes on a slow
+/// machine. Without a way out, the package managers usually give up sooner.
+pub(crate) const LIST_TIMEOUT: Span = Span::seconds(300);
 /// The time limit for an installation: the largest has 250 MB.
 const INSTALL_TIMEOUT: Span = Span::seconds(1_200);
 /// The file to which the script writes the versions.

@@ -43,13 +43,18 @@ pub(crate) fn watch_updates(
             let instances = assignment
                 .as_ref()
                 .map_or(&[][..], |assignment| &assignment.instances);
-            sender.send_replace(find_newer(&heart, instances).await);
+            let known = sender.borrow().clone();
+            sender.send_replace(find_newer(&heart, instances, &known).await);
         }
     });
     receiver
 }
 
-async fn find_newer(heart: &Executor, instances: &[AssignedInstance]) -> Vec<NewerTool> {
+async fn find_newer(
+    heart: &Executor,
+    instances: &[AssignedInstance],
+    known: &[NewerTool],
+) -> Vec<NewerTool> {
     let (mut listed, mut found) = (BTreeMap::new(), Vec::new());
     for instance in instances {
         for spec in &instance.runtime.tools {
@@ -58,7 +63,12 @@ async fn find_newer(heart: &Executor, instances: &[AssignedInstance]) -> Vec<New
                 continue;
             };
             if !listed.contains_key(tool.name) {
-                let versions = list_versions(heart, tool, Some(&instance.runtime)).await;
+                let mut versions = list_versions(heart, tool, Some(&instance.runtime)).await;
+                // An origin that does not answer has not withdrawn its releases.
+                if versions.is_empty() {
+                    let earlier = known.iter().filter(|update| update.name == tool.name);
+                    versions.extend(earlier.map(|update| range::numbers(&update.newer)));
+                }
                 listed.insert(tool.name, versions);
             }
             let newer = tool.newer(

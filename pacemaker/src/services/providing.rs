@@ -3,6 +3,7 @@
 //! The same duty does what no job waits for: it removes services and old passwords (`cleanup`), and gives applications
 //! the new addresses of their servers (`renewal`).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,12 +59,24 @@ pub(crate) enum ServiceTaskKey {
 
 #[derive(Debug)]
 pub(crate) enum ServiceTask {
-    /// Create or delete what a job waits for. Remembers the last failure that its log has.
-    Job(ServiceWork, Option<String>),
+    /// Create or delete what a job waits for.
+    Job(ServiceWork, LoggedProgress),
     /// Remove a service or its old passwords. Remembers the pauses between attempts.
     Cleanup(ServiceCleanup, Backoff),
     /// Give an application the new addresses of its servers.
     Renewal(ApplicationId),
+}
+
+/// A position in the log of each job.
+type Offsets = BTreeMap<JobId, u64>;
+
+/// The progress that the log of a waiting job already has.
+#[derive(Debug, Default)]
+pub(crate) struct LoggedProgress {
+    /// The last reason for waiting; none before the first attempt.
+    reason: Option<String>,
+    /// The jobs that start its new servers, with the bytes that were copied from their logs.
+    copied: Offsets,
 }
 
 impl Duty for ServiceDuty {
@@ -87,13 +100,18 @@ impl Duty for ServiceDuty {
             (key, ServiceTask::Cleanup(one, BACKOFF))
         });
         let jobs = state.service_work(handled).into_iter();
-        let jobs = jobs.map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, None)));
+        let jobs = jobs.map(|work| {
+            (
+                ServiceTaskKey::Job(work.job),
+                ServiceTask::Job(work, LoggedProgress::default()),
+            )
+        });
         renewals.chain(cleanups).chain(jobs).collect()
     }
 
     async fn attempt(&self, task: &mut ServiceTask) -> AttemptOutcome {
         match task {
-            ServiceTask::Job(work, reported) => self.finish(work, reported).await,
+            ServiceTask::Job(work, logged) => self.finish(work, logged).await,
             ServiceTask::Cleanup(cleanup, delays) => self.clean_up(cleanup, delays).await,
             ServiceTask::Renewal(application) => self.renew(*application).await,
         }
@@ -114,14 +132,14 @@ impl ServiceDuty {
     }
 
     /// Creates or deletes a job's services, and records it.
-    async fn finish(&self, work: &ServiceWork, reported: &mut Option<String>) -> AttemptOutcome {
+    async fn finish(&self, work: &ServiceWork, logged: &mut LoggedProgress) -> AttemptOutcome {
         let job = work.job;
-        if reported.is_none() && work.goal == ServiceGoal::Present {
+        if logged.reason.is_none() && work.goal == ServiceGoal::Present {
             self.report_unused(work).await;
             self.report_overridden(work).await;
             self.report_no_standby(work).await;
         }
-        let reported = reported.get_or_insert_default();
+        let reported = logged.reason.get_or_insert_default();
         let has_ended = |state: &State| (!state.waits_for_services(job)).then_some(());
         let result = tokio::select! {
             biased;
@@ -129,6 +147,9 @@ impl ServiceDuty {
             () = self.context.replica.wait_for(has_ended) => return AttemptOutcome::Done,
             result = self.execute(work) => result,
         };
+        if let Err(error) = self.copy_server_logs(work, &mut logged.copied).await {
+            tracing::warn!(%job, %error, "could not show the progress of a new server");
+        }
         let credentials = match result {
             Ok(credentials) => credentials,
             Err(error) => {
@@ -158,6 +179,29 @@ impl ServiceDuty {
             }
         }
         AttemptOutcome::Done
+    }
+
+    /// Shows the downloads and notices of new servers in the job that waits for them.
+    async fn copy_server_logs(&self, work: &ServiceWork, copied: &mut Offsets) -> io::Result<()> {
+        self.context.read(|state| {
+            let find = |id: &ApplicationId| state.applications().get(id);
+            let owner = find(&work.application).into_iter();
+            let servers = owner.flat_map(|owner| owner.servers.values());
+            for server in servers.filter_map(find) {
+                if let (None, Some(job)) = (server.current, server.job) {
+                    copied.entry(job).or_default();
+                }
+            }
+        });
+        for (job, offset) in copied {
+            let (chunk, _) = self.logs.read(*job, *offset).await?;
+            if let Some(end) = chunk.bytes.iter().rposition(|byte| *byte == b'\n') {
+                let lines = String::from_utf8_lossy(&chunk.bytes[..=end]);
+                self.logs.add_line(work.job, &lines).await;
+                *offset += end as u64 + 1;
+            }
+        }
+        Ok(())
     }
 
     /// Reports which services a deployment no longer uses, because a name may have been mistyped.

@@ -19,10 +19,13 @@ use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
 use crate::packages::fetch::Lease;
 use crate::runtimes::{self, SERVER_PREFIX};
-use crate::toolchains::OriginScript;
+use crate::toolchains::{LIST_TIMEOUT, OriginScript};
 
 /// The number of series that a message names, the newest first.
 const NAMED_SERIES_MAX: usize = 8;
+
+/// The attempts at a listing that times out. Each continues with what the previous attempt has cached.
+const LIST_ATTEMPTS: usize = 3;
 
 /// The choice of one tool for a build.
 struct ToolChoice<'a> {
@@ -123,10 +126,7 @@ impl ToolChoice<'_> {
             .filter(|found| found.name == tool.name && found.architecture == ARCH)
             .collect();
 
-        let listed = self
-            .run(None)
-            .await
-            .and_then(|()| self.script.listed_versions());
+        let listed = self.list().await?;
         if self.cancelled.is_cancelled() {
             return Err(aborted());
         }
@@ -164,6 +164,23 @@ impl ToolChoice<'_> {
         Ok(Some(toolchain))
     }
 
+    /// The origin's answer: its versions, or an error. Mere slowness fails the build instead, because a release keeps
+    /// whatever a fallback chooses.
+    async fn list(&self) -> Result<Result<Vec<Vec<u32>>, Failure>, Failure> {
+        let title = self.script.tool.title;
+        let slow = format!("could not list the versions of {title} within {LIST_TIMEOUT}");
+        for _ in 0..LIST_ATTEMPTS {
+            let started = Instant::now();
+            let outcome = self.run(None).await;
+            if outcome.is_ok() || started.elapsed() < LIST_TIMEOUT.duration() {
+                return Ok(outcome.and_then(|()| self.script.listed_versions()));
+            }
+            self.print(vec![slow.clone()]).await?;
+        }
+        let text = format!("{slow}: set `toolchains` in paasmaker.yml to a mirror, or to `off`");
+        Err(failure(FailureCode::PrepareFailed, text))
+    }
+
     /// Accepts the node's own program if it fits, and fails otherwise. `unlisted` says why the origin gave no answer.
     async fn fall_back(
         &self,
@@ -194,8 +211,9 @@ impl ToolChoice<'_> {
                 "no toolchain fits",
                 |_| "this node could not list its versions",
             );
+            let retry = retry_command(tool, self.assigned.subject.application.as_str(), wanted);
             let notice = format!(
-                "notice: using the {title} of the nodes instead of a toolchain, because {cause}; `pm deploy --update-tools` tries again"
+                "notice: using the {title} of the nodes instead of a toolchain, because {cause}; `{retry}` tries again"
             );
             return self.print(vec![notice]).await;
         }
@@ -266,6 +284,17 @@ impl ToolChoice<'_> {
     }
 }
 
+/// The command that replaces the nodes' program with a toolchain. A managed server has the name `SERVICE.APP`.
+fn retry_command(tool: &Tool, application: &str, wanted: &str) -> String {
+    let is_server = tool.runtime.unwrap_or_default().starts_with(SERVER_PREFIX);
+    match application.split_once('.') {
+        Some((service, owner)) if is_server => {
+            format!("pm service upgrade {owner} {service} --to {wanted}")
+        }
+        _ => "pm deploy --update-tools".to_owned(),
+    }
+}
+
 /// The newest series among some versions, as a list.
 fn describe_series(tool: &Tool, versions: &[Vec<u32>]) -> String {
     let all: std::collections::BTreeSet<&[u32]> = versions
@@ -279,4 +308,19 @@ fn describe_series(tool: &Tool, versions: &[Vec<u32>]) -> String {
         .map(range::dotted)
         .collect();
     newest.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// S8
+    #[test]
+    fn database_without_a_toolchain_is_advised_to_upgrade_its_service() {
+        let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
+
+        let command = retry_command(postgres, "db.shop", "18");
+
+        assert_eq!(command, "pm service upgrade shop db --to 18");
+    }
 }

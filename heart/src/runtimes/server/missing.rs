@@ -87,7 +87,10 @@ fn check(
     };
     let installed = known.entry(kind.runtime).or_default();
     if !has_program(installed) {
-        *installed = kind.programs.installed();
+        let found = kind.programs.installed();
+        *installed = found.installed;
+        // A slow program is not missing.
+        found.is_complete.then_some(())?;
     }
     (!has_program(installed)).then_some(MissingProgram { server, major })
 }

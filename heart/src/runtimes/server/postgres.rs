@@ -46,7 +46,7 @@ pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
     let created = settings.directory(LIVE, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let major = env::var(MAJOR_VARIABLE).unwrap_or_default();
-        let own = toolchains()
+        let own = toolchains()?
             .into_iter()
             .find(|found| found.version.major().to_string() == major);
         let chosen = own.map_or_else(newest, Ok)?;
@@ -195,13 +195,13 @@ pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
 
 /// The newest version that is installed on this machine.
 pub(super) fn newest() -> io::Result<Installed> {
-    let newest = installed().pop();
+    let newest = installed()?.pop();
     newest.ok_or_else(|| io::Error::other("PostgreSQL is not installed on its machine"))
 }
 
 /// The newest program that can copy data, which works for any older version.
 pub(super) fn base_backup_program() -> io::Result<PathBuf> {
-    let all = installed().into_iter().chain(toolchains());
+    let all = installed()?.into_iter().chain(toolchains()?);
     let chosen = all
         .max_by_key(|found| found.version.major())
         .map_or_else(newest, Ok)?;
@@ -209,16 +209,16 @@ pub(super) fn base_backup_program() -> io::Result<PathBuf> {
 }
 
 /// The versions that are installed on this machine, oldest first.
-fn installed() -> Vec<Installed> {
+fn installed() -> io::Result<Vec<Installed>> {
     versions_in(|directory| !directory.starts_with(toolchain::DIRECTORY))
 }
 
 /// The versions in this sandbox's toolchains, oldest first.
-fn toolchains() -> Vec<Installed> {
+fn toolchains() -> io::Result<Vec<Installed>> {
     versions_in(|directory| directory.starts_with(toolchain::DIRECTORY))
 }
 
-fn versions_in(is_searched: fn(&PathBuf) -> bool) -> Vec<Installed> {
+fn versions_in(is_searched: fn(&PathBuf) -> bool) -> io::Result<Vec<Installed>> {
     let mut directories = POSTGRES.programs.directories();
     directories.retain(is_searched);
     POSTGRES.programs.installed_in(&directories)
@@ -231,7 +231,10 @@ pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
         all.into_iter()
             .rfind(|installed| installed.version.major() == major)
     };
-    let found = find(toolchains()).or_else(|| find(installed()));
+    if let Some(own) = find(toolchains()?) {
+        return Ok(own.program);
+    }
+    let found = find(installed()?);
     found.map(|installed| installed.program).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::NotFound,

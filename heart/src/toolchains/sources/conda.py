@@ -57,6 +57,7 @@ async def install(main: str, others: list[str]) -> None:
         if record.name.normalized == main
         or not (main in WITHOUT_DEPENDENCIES or PROVIDED.fullmatch(record.name.normalized))
     ]
+    print(f"downloading {len(records)} packages for {main}", flush=True)
     cache = Path("/tmp/packages")
     await rattler.install(records, prefix, cache_dir=cache, execute_link_scripts=False, show_progress=False)
     for path in prefix.glob("conda-meta/*.json"):

@@ -2,6 +2,7 @@
 installer() {
     local directory=/cache/rattler-0.30.0
     if ! "$directory/bin/python" -c 'import rattler' 2> /dev/null; then
+        echo 'installing the installer of toolchains' >&2
         rm -rf /cache/rattler-*
         "$PYTHON" -m venv "$directory" || return
         "$directory/bin/pip" install --quiet --disable-pip-version-check --no-cache-dir --retries 2 --require-hashes -r /dev/stdin <<'END' || return
