@@ -7,11 +7,15 @@
 //! `server` reaches a machine, on which `pm machine` carries out the steps.
 
 mod addresses;
+mod health;
 mod login;
 mod names;
 mod ports;
+mod quota;
+pub(crate) mod reboot;
 mod report;
 mod restore;
+mod rolling;
 mod server;
 mod software;
 pub(crate) mod uninstall;
@@ -72,7 +76,7 @@ pub(crate) struct UpArguments {
     #[arg(long, alias = "hostname", value_name = "HOSTNAME", value_parser = value::hostname)]
     domain: Option<HostPattern>,
     /// Without --domain, the public service that resolves names such as 203-0-113-7.SERVICE to that address.
-    #[arg(long, env = "PM_WILDCARD_DNS", value_name = "SERVICE", default_value = "sslip.io", value_parser = value::hostname)]
+    #[arg(long, env = "PM_WILDCARD_DNS", value_name = "SERVICE", default_value = quota::DEFAULT_SERVICE, value_parser = value::hostname)]
     wildcard_dns: HostPattern,
     /// The authority of the certificates [default: letsencrypt, or for a private address, cluster].
     #[arg(long, value_enum, value_name = "AUTHORITY")]

@@ -152,4 +152,7 @@ pub struct MissingCertificate {
     /// When the next attempt is due. A time in the past means soon; omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again: Option<Timestamp>,
+    /// The time since which the authority has answered only with a rate limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limited_since: Option<Timestamp>,
 }

@@ -6,8 +6,12 @@ use clap::ValueEnum;
 use common::api::certificates::{
     AuthorityRequest, CertificatesView, LIST, NewAuthority, SET_AUTHORITY,
 };
+use common::api::cluster::FORGET_HOSTNAME;
 use common::id::HostPattern;
+use common::routing_table::API_LABEL;
 
+use super::addresses::resolve;
+use super::quota::{DEFAULT_SERVICE, OTHER_SERVICE, is_exhausted};
 use super::server::Server;
 use super::{ACTION, UpArguments};
 use crate::commands::cert::LETS_ENCRYPT;
@@ -25,6 +29,20 @@ pub(super) enum AuthorityName {
 
 /// The given domain, or else the server's address under the wildcard DNS service.
 pub(super) fn hostname(server: &Server<'_>, arguments: &UpArguments) -> CommandResult<HostPattern> {
+    hostname_under(arguments.wildcard_dns.as_str(), server, arguments)
+}
+
+/// The wildcard DNS service of a hostname that `pm up` may have generated.
+pub(super) fn service_of<'a>(hostname: &str, arguments: &'a UpArguments) -> Option<&'a str> {
+    let mut services = [arguments.wildcard_dns.as_str(), OTHER_SERVICE].into_iter();
+    services.find(|service| hostname.ends_with(&format!(".{service}")))
+}
+
+fn hostname_under(
+    service: &str,
+    server: &Server<'_>,
+    arguments: &UpArguments,
+) -> CommandResult<HostPattern> {
     if let Some(domain) = &arguments.domain {
         return Ok(domain.clone());
     }
@@ -32,9 +50,7 @@ pub(super) fn hostname(server: &Server<'_>, arguments: &UpArguments) -> CommandR
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
         IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join("-"),
     });
-    let name = address.and_then(|address| {
-        HostPattern::parse(&format!("{address}.{}", arguments.wildcard_dns)).ok()
-    });
+    let name = address.and_then(|address| HostPattern::parse(&format!("{address}.{service}")).ok());
     let reason = format!("could not find the address of {server}");
     name.ok_or_else(|| CommandError::failed(ACTION, reason).next("name a domain with --domain"))
 }
@@ -57,11 +73,12 @@ pub(super) async fn configure(
         .map_err(connection.failed(ACTION))?
         .len()
         == 1;
+    let service = service_of(&current, arguments);
     let has_moved = (arguments.restore.is_some()
         || is_alone && !arguments.public_address.is_empty())
-        && current.ends_with(&format!(".{}", arguments.wildcard_dns));
+        && service.is_some();
     if arguments.domain.is_some() || has_moved {
-        let wanted = hostname(first, arguments)?;
+        let wanted = hostname_under(service.unwrap_or(DEFAULT_SERVICE), first, arguments)?;
         if wanted.as_str() != current {
             cluster::hostname::set(connection, &wanted).await?;
             connection.inform(&format!(
@@ -87,6 +104,34 @@ pub(super) async fn configure(
         set_authority(connection, first, arguments).await?;
     }
     Ok(current)
+}
+
+/// Moves an empty cluster from the default service to the other one if the quota is exhausted. Returns the new hostname.
+pub(super) async fn escape_quota(
+    connection: &Connection,
+    current: &str,
+    arguments: &UpArguments,
+) -> CommandResult<Option<String>> {
+    let other = current.replace(DEFAULT_SERVICE, OTHER_SERVICE);
+    let (Ok(old), Ok(new)) = (HostPattern::parse(current), HostPattern::parse(&other)) else {
+        return Ok(None);
+    };
+    let name = format!("{API_LABEL}.{current}");
+    let mut missing = certificates(connection).await?.missing.into_iter();
+    let applications = connection.client.applications(None, None).await;
+    if arguments.domain.is_some()
+        || service_of(current, arguments) != Some(DEFAULT_SERVICE)
+        || !missing.any(|missing| missing.name == name && is_exhausted(&missing))
+        || !applications.map_err(connection.failed(ACTION))?.is_empty()
+        || resolve(&other).await.is_empty()
+    {
+        return Ok(None);
+    }
+    let notice = format!("{DEFAULT_SERVICE} has no certificates left: switching to {new}");
+    connection.inform(&notice);
+    cluster::hostname::set(connection, &new).await?;
+    let forgotten = connection.change(&FORGET_HOSTNAME, old, &(), ACTION).await;
+    forgotten.map(|()| Some(other))
 }
 
 async fn set_authority(

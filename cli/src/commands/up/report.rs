@@ -12,7 +12,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::addresses::{LOOKUP_TIMEOUT, resolve};
-use super::names::{self, certificates};
+use super::names::{self, certificates, escape_quota};
+use super::quota::{RETRY_LIMIT, is_exhausted};
 use super::server::Server;
 use super::{ACTION, POLL_INTERVAL, UpArguments};
 use crate::commands::cluster::check;
@@ -64,8 +65,13 @@ pub(super) async fn print(
         http: node.map_or(80, |node| node.http_port),
         https: node.and_then(|node| node.https_port),
     };
-    let name = format!("{API_LABEL}.{hostname}");
-    let (has_certificate, mut https) = https(connection, &name).await?;
+    let mut hostname = hostname.to_owned();
+    let mut name = format!("{API_LABEL}.{hostname}");
+    let (mut has_certificate, mut https) = wait_for_https(connection, &name).await?;
+    if !has_certificate && let Some(new) = escape_quota(connection, &hostname, arguments).await? {
+        (name, hostname) = (format!("{API_LABEL}.{new}"), new);
+        (has_certificate, https) = wait_for_https(connection, &name).await?;
+    }
     let reached = reach(first, &name, ports.http).await;
     if has_certificate && reached.is_err() {
         "has a certificate, and will work when HTTP does".clone_into(&mut https);
@@ -84,7 +90,7 @@ pub(super) async fn print(
         .and_then(|node| node.ssh_port)
         .zip(first.public.first());
     let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
-    let mut advice = advice(first, &nodes, hostname, arguments).await;
+    let mut advice = advice(first, &nodes, &hostname, arguments).await;
     advice.extend(memory_warnings(connection, &nodes).await?);
     let backups = connection
         .get(&cluster_backups::LIST, (), ACTION)
@@ -149,7 +155,7 @@ async fn advice(
     });
     let addresses: Vec<_> = routers.clone().flat_map(Node::visitor_addresses).collect();
     let targets = resolve(&format!("{API_LABEL}.{hostname}")).await;
-    let is_generated = hostname.ends_with(&format!(".{}", arguments.wildcard_dns));
+    let is_generated = names::service_of(hostname, arguments).is_some();
     if is_generated
         && !targets.is_empty()
         && !targets.iter().any(|one| addresses.contains(&one))
@@ -172,7 +178,7 @@ async fn advice(
 }
 
 /// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.
-async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, String)> {
+async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<(bool, String)> {
     let wildcard = name.replacen(API_LABEL, "*", 1);
     let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
     connection
@@ -186,6 +192,12 @@ async fn https(connection: &Connection, name: &str) -> CommandResult<(bool, Stri
             .missing
             .iter()
             .find(|one| one.name == name || directory == Some(Some(&one.name)));
+        if missing.is_some_and(|missing| missing.limited_since.is_some() && !is_exhausted(missing))
+            && Instant::now() < deadline + RETRY_LIMIT.duration()
+        {
+            host::delay(POLL_INTERVAL).await;
+            continue;
+        }
         // The routers need a moment to receive a new account.
         let missing = missing.filter(|missing| {
             Instant::now() >= deadline || !missing.why.contains(ROUTERS_NOT_READY)

@@ -57,6 +57,9 @@ pub struct RecordCertificateFailure {
     /// True if nothing answered at the hostname. The pause ends when a router does.
     #[serde(default)]
     pub is_unreachable: bool,
+    /// The time of the failure, if its cause is a rate limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limited_at: Option<Timestamp>,
 }
 
 impl LogCommand for KeepCertificate {
@@ -167,7 +170,8 @@ impl LogCommand for RenewEarly {
 
 impl LogCommand for RecordCertificateFailure {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::Certificates)
+        let limits = self.limited_at.map(|_| Feature::CertificateLimits);
+        limits.or(Some(Feature::Certificates))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -181,12 +185,15 @@ impl LogCommand for RecordCertificateFailure {
             failures.remove(&self.name);
             return Ok(Outcome::Done);
         }
-        let before = failures.get(&self.name).map_or(0, |before| before.count);
+        let before = failures.get(&self.name);
+        let count = before.map_or(0, |before| before.count);
+        let since = before.and_then(|before| before.limited_since);
         let failure = CertificateFailure {
             why: truncate_message(&self.why),
-            count: before.saturating_add(u32::from(self.is_refusal)),
+            count: count.saturating_add(u32::from(self.is_refusal)),
             again: self.again,
             is_unreachable: self.is_unreachable,
+            limited_since: self.limited_at.map(|at| since.unwrap_or(at).min(at)),
         };
         failures.insert(self.name.clone(), failure);
         Ok(Outcome::Done)

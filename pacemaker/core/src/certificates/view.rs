@@ -52,6 +52,7 @@ impl State {
             name: name.clone(),
             why: failure.why.clone(),
             again: Some(failure.again),
+            limited_since: failure.limited_since,
         });
         let waiting = self.waiting_certificates(now).into_iter();
         let waiting = waiting.filter(|one| !certificates.failures.contains_key(&one.name));
@@ -59,6 +60,7 @@ impl State {
             name: one.name,
             why: one.reason.to_owned(),
             again: one.until,
+            limited_since: None,
         });
         failed.chain(waiting).collect()
     }

@@ -145,6 +145,9 @@ pub struct CertificateFailure {
     /// True if nothing answered at the hostname. The next attempt follows as soon as a router does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unreachable: bool,
+    /// The time since which the authority has answered only with a rate limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limited_since: Option<Timestamp>,
 }
 
 /// The prefix of the names of the cluster's own authorities.

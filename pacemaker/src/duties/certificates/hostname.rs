@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use common::api::certificates::ROUTERS_NOT_READY;
+use common::protocol::Feature;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use host::error_chain;
@@ -127,6 +128,7 @@ impl CertificateIssuer {
             again: until,
             is_refusal: false,
             is_unreachable: false,
+            limited_at: Some(wall_clock()),
         })
         .await;
     }
@@ -189,6 +191,7 @@ impl CertificateIssuer {
                 again: paused_until.unwrap_or_else(wall_clock),
                 is_refusal: false,
                 is_unreachable: paused_until.is_some(),
+                limited_at: None,
             })
             .await;
         }
@@ -242,6 +245,7 @@ impl CertificateIssuer {
             again: now.after(delay),
             is_refusal,
             is_unreachable: is_refusal && matches!(status, DnsStatus::Unreachable),
+            limited_at: matches!(reason, Reason::Limit(_)).then_some(now),
         })
         .await;
     }
@@ -345,7 +349,11 @@ impl CertificateIssuer {
         versions.into_iter().chain([name.to_owned()]).collect()
     }
 
-    async fn record_failure(&self, failure: RecordCertificateFailure) {
+    async fn record_failure(&self, mut failure: RecordCertificateFailure) {
+        let feature = Feature::CertificateLimits;
+        if !self.context.read(|state| state.supports(feature)) {
+            failure.limited_at = None;
+        }
         let recorded = self
             .propose(Command::RecordCertificateFailure(failure))
             .await;

@@ -65,6 +65,7 @@ pub(super) fn explain(name: &str, reason: String) -> String {
     };
     format!(
         "everyone who uses {service} shares one quota of certificates, and strangers may have used it up: \
+         choose another authority with `pm domain cert authority`, or \
          switch to your own domain or to a name under {alternative} with `pm cluster hostname`; {reason}"
     )
 }

@@ -108,6 +108,7 @@ fn retry_delay_recorded_under_a_fast_clock_is_ignored() {
                     again: now.after(Span(days * DAY.0 + 60_000)),
                     is_refusal: true,
                     is_unreachable: false,
+                    limited_at: None,
                 },
             ))
             .unwrap();
@@ -215,6 +216,7 @@ fn removed_domain_is_not_reported_as_missing_a_certificate() {
                     again: now,
                     is_refusal: false,
                     is_unreachable: false,
+                    limited_at: None,
                 },
             ))
             .unwrap();
@@ -245,6 +247,7 @@ fn unreachable_hostname_stays_due_while_requests_to_the_ca_are_paused() {
                 again,
                 is_refusal: true,
                 is_unreachable: true,
+                limited_at: None,
             },
         ))
         .unwrap();
@@ -266,4 +269,29 @@ fn cluster_keeps_its_root_certificate_when_the_ca_changes() {
         set(&mut world, authority, now);
         assert_eq!(world.state.certificates().own_authority(), Some(&root));
     }
+}
+
+/// X15
+#[test]
+fn rate_limit_is_announced_once_it_lasts_an_hour() {
+    let mut world = World::new(6, 1);
+    let start = world.now;
+    set(&mut world, Some(public()), start);
+
+    let announced = [0, 30, 60].map(|minutes| {
+        let now = start.after(Span::seconds(60 * minutes));
+        let failure = Command::RecordCertificateFailure(RecordCertificateFailure {
+            name: API.to_owned(),
+            why: "too many certificates".to_owned(),
+            again: now.after(Span::seconds(60)),
+            is_refusal: false,
+            is_unreachable: false,
+            limited_at: Some(now),
+        });
+        world.apply(&failure).unwrap();
+        let mut alerts = world.state.alerts(now).into_iter();
+        alerts.any(|alert| alert.notification.cause == "refused-certificates")
+    });
+
+    assert_eq!(announced, [false, false, true]);
 }

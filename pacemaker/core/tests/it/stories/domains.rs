@@ -131,6 +131,7 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
         again,
         is_refusal: true,
         is_unreachable: false,
+        limited_at: None,
     });
     world.apply(&failure).unwrap();
     world
