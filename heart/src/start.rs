@@ -234,7 +234,7 @@ impl Observations {
             firewall_failure: executor.firewall.failure(),
             assignments: self.assignments.clone(),
             newer_tools: crate::toolchains::watch_updates(executor, self.assignments.clone()),
-            system: crate::machine::updates::watch_system(&config.data_dir),
+            system: crate::machine::updates::watch_system(),
             log_drains: watch::Sender::default(),
         }
     }

@@ -11,12 +11,9 @@ use super::software::manager;
 use super::tools::run_tool;
 
 const SCRIPT: &str = include_str!("updates.sh");
-/// The data directory that `pm up` gives a server.
-const SERVER_DIRECTORY: &str = "/var/lib/paasmaker";
-/// The file with which packages and administrators ask for a reboot.
-const REBOOT_MARKER: &str = "/run/reboot-required";
 /// The paths that change when packages are installed, or their lists are fetched.
-const PACKAGE_FILES: [&str; 3] = [
+const PACKAGE_FILES: [&str; 4] = [
+    "/run/reboot-required",
     "/var/lib/dpkg/status",
     "/var/lib/apt/lists",
     "/var/lib/rpm/rpmdb.sqlite",
@@ -33,78 +30,51 @@ const SCRIPT_TIMEOUT: &str = "5m";
 /// Publishes the needed updates for as long as they have a receiver.
 ///
 /// Only systemd's service examines the system. The nodes of `pm dev` and of tests are guests on their machine.
-pub(crate) fn watch_system(data: &Path) -> watch::Receiver<Option<SystemUpdates>> {
+pub(crate) fn watch_system() -> watch::Receiver<Option<SystemUpdates>> {
     let (sender, receiver) = watch::channel(None);
-    let is_service = fs::read_to_string("/proc/self/cgroup")
-        .is_ok_and(|groups| groups.contains("/paasmaker.service"));
-    if is_service || data.starts_with(SERVER_DIRECTORY) {
-        let check = SystemCheck {
-            manager: if is_service { manager() } else { None },
-            updates: SystemUpdates {
-                packages: Some(0),
-                ..SystemUpdates::default()
-            },
-            next_refresh: Instant::now() + RETRY_DELAY,
-            has_stale_lists: false,
-        };
-        host::spawn(check.run(sender));
+    let groups = fs::read_to_string("/proc/self/cgroup");
+    // The containers of tests run the service, but have the packages of the developer's machine.
+    let is_test = cfg!(debug_assertions) && Path::new("/run/systemd/container").exists();
+    if !is_test
+        && groups.is_ok_and(|groups| groups.contains("/paasmaker.service"))
+        && let Some(manager) = manager()
+    {
+        host::spawn(follow(manager, sender));
     }
     receiver
 }
 
-/// The state between two checks.
-struct SystemCheck {
-    /// Without a package manager, only [`REBOOT_MARKER`] is read.
-    manager: Option<&'static str>,
-    updates: SystemUpdates,
-    next_refresh: Instant,
-    has_stale_lists: bool,
-}
-
-impl SystemCheck {
-    async fn run(mut self, sender: watch::Sender<Option<SystemUpdates>>) {
-        let (mut previous, mut checked) = (modification_times(), None);
-        while !sender.is_closed() {
-            let times = modification_times();
-            // While the files keep changing, an installation is in progress.
-            if let Some(manager) = self.manager
-                && times == previous
-                && (checked != Some(times) || self.next_refresh <= Instant::now())
-            {
-                self.examine(manager).await;
-                checked = Some(times);
-            }
-            previous = times;
-            let mut updates = self.updates.clone();
-            if updates.reboot.is_none() && Path::new(REBOOT_MARKER).exists() {
-                updates.reboot = Some("the system asks for a reboot".to_owned());
-            }
-            sender.send_replace(Some(updates));
-            host::delay(POLL_INTERVAL).await;
+async fn follow(manager: &str, sender: watch::Sender<Option<SystemUpdates>>) {
+    let mut next_refresh = Instant::now() + RETRY_DELAY;
+    let (mut checked, mut has_stale_lists) = (None, false);
+    while !sender.is_closed() {
+        if next_refresh <= Instant::now() {
+            has_stale_lists = ask(format!("refresh-{manager}")).await.is_none();
+            (next_refresh, checked) = (Instant::now() + REFRESH_INTERVAL, None);
         }
-    }
-
-    async fn examine(&mut self, manager: &str) {
-        if self.next_refresh <= Instant::now() {
-            self.has_stale_lists = ask(format!("refresh-{manager}")).await.is_none();
-            self.next_refresh = Instant::now() + REFRESH_INTERVAL;
+        let times = modification_times();
+        host::delay(POLL_INTERVAL).await;
+        // While the files keep changing, an installation is in progress.
+        if checked == Some(times) || times != modification_times() {
+            continue;
         }
+        checked = Some(times);
         let listed = ask(format!("list-{manager}")).await;
         let reboot = ask("reboot".to_owned()).await;
-        if self.has_stale_lists || listed.is_none() || reboot.is_none() {
-            self.next_refresh = self.next_refresh.min(Instant::now() + RETRY_DELAY);
+        if has_stale_lists || listed.is_none() || reboot.is_none() {
+            next_refresh = next_refresh.min(Instant::now() + RETRY_DELAY);
         }
-        // Old lists cannot show that nothing is due.
         let count = listed.map(|output| output.lines().count());
-        self.updates.packages = count.filter(|count| *count > 0 || !self.has_stale_lists);
-        self.updates.uses_dnf = manager == "dnf";
-        if let Some(output) = reboot {
-            self.updates.reboot = output.lines().next().map(str::to_owned);
-        }
+        sender.send_replace(Some(SystemUpdates {
+            // Old lists cannot show that nothing is due.
+            packages: count.filter(|count| *count > 0 || !has_stale_lists),
+            uses_dnf: manager == "dnf",
+            reboot: reboot.and_then(|output| output.lines().next().map(str::to_owned)),
+        }));
     }
 }
 
-fn modification_times() -> [Option<SystemTime>; 3] {
+fn modification_times() -> [Option<SystemTime>; 4] {
     PACKAGE_FILES.map(|path| fs::metadata(path).ok()?.modified().ok())
 }
 
@@ -175,7 +145,7 @@ mod tests {
 
     #[test]
     fn node_of_a_developer_does_not_watch_the_system() {
-        let updates = watch_system(Path::new("/tmp/dev/heart"));
+        let updates = watch_system();
 
         assert!(updates.has_changed().is_err() && updates.borrow().is_none());
     }

@@ -20,6 +20,9 @@ reboot)
     if [ -d "$1/boot" ] && find "$1/boot" -maxdepth 1 -name 'vmlinuz-*' -newerct "@$booted" | grep -q .; then
         echo 'a new kernel is installed'
         exit
+    elif [ -e "$1/run/reboot-required" ]; then
+        echo 'the system asks for a reboot'
+        exit
     fi
     # Shims outlive the agent, so restarting the agent would not be enough.
     grep -ls '/paasmaker\.service' "$1"/proc/[0-9]*/cgroup | while read -r group; do
