@@ -41,7 +41,7 @@ pub struct UpgradeRequest {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo: bool,
     /// The major version to fetch. The server's present one updates it to the newest minor release. By default, it is
-    /// the present version for a server with a toolchain or a standby, and the newest on its node for others.
+    /// the present version with a standby, else the current version with a toolchain, else the newest on the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
 }

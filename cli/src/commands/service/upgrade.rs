@@ -18,7 +18,8 @@ pub(crate) struct UpgradeArguments {
     target: ServiceTarget,
     /// The major version to fetch. The present one gets its newest minor release.
     ///
-    /// By default, a server with a toolchain or a standby keeps its major version. Others get the newest on their node.
+    /// By default, a server with a standby keeps its major version. Otherwise, a server with a toolchain gets the
+    /// current version, and others the newest on their node.
     #[arg(long, value_name = "MAJOR", conflicts_with_all = ["undo", "delete_old"])]
     to: Option<u32>,
     /// Go back to the version and the data from before the last upgrade.

@@ -1,11 +1,14 @@
 """A mirror of conda-forge, npm, PyPI and Debian for test servers: `mirror.py ADDRESS CACHE`. Prints its port.
 
 Packages never change, so they are kept in the cache. Lists of packages are fetched again by each mirror.
+A channel such as `/postgresql-18.4` has only that release from conda-forge, with pgvector and their dependencies.
 """
 
+import asyncio
 import functools
 import hashlib
 import http.server
+import json
 import os
 import subprocess
 import sys
@@ -18,14 +21,15 @@ import rattler
 from pip._internal.models.index import PyPI
 
 PACKAGES = (".conda", ".tar.bz2", ".tgz", ".deb", ".whl", ".tar.gz")
+ONE_POSTGRES = "postgresql-"
 CACHE = Path(sys.argv[2])
 
 
 @functools.cache
 def origin(name: str) -> str:
     """Returns the URL that this machine uses for a registry."""
-    if name == "conda-forge":
-        return rattler.Channel(name).base_url
+    if name == "conda-forge" or name.startswith(ONE_POSTGRES):
+        return rattler.Channel("conda-forge").base_url
     if name == "pypi":
         return PyPI.url
     if name == "wheels":
@@ -62,6 +66,33 @@ def download_package(url: str) -> bytes:
     return path.read_bytes()
 
 
+@functools.cache
+def postgres_packages(version: str) -> list[rattler.RepoDataRecord]:
+    """Finds the packages of one release of PostgreSQL."""
+    system = [
+        rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(number), rattler.BuildString("0"))
+        for name, number in [("__unix", "0"), ("__linux", "5.12"), ("__glibc", "2.34")]
+    ]
+    gateway = rattler.Gateway(cache_dir=CACHE / "index")
+    wanted = [f"postgresql =={version}", "pgvector"]
+    return asyncio.run(rattler.solve(["conda-forge"], wanted, gateway=gateway, virtual_packages=system))
+
+
+def postgres_list(version: str, path: str) -> bytes:
+    """Returns the list of a channel with one release of PostgreSQL. It has no compressed or sharded lists."""
+    subdir, _, file = path.partition("/")
+    if file != "repodata.json":
+        raise KeyError(path)
+    listed = {"info": {"subdir": subdir}, "packages": {}, "packages.conda": {}}
+    for record in postgres_packages(version):
+        if record.subdir == subdir:
+            section = "packages.conda" if record.file_name.endswith(".conda") else "packages"
+            fields = json.loads(record.to_json())
+            del fields["url"], fields["channel"]
+            listed[section][record.file_name] = fields
+    return json.dumps(listed).encode()
+
+
 class Mirror(http.server.BaseHTTPRequestHandler):
     """Serves `/REGISTRY/PATH`."""
 
@@ -74,6 +105,8 @@ class Mirror(http.server.BaseHTTPRequestHandler):
             url, status = origin(name) + path, 200
             if url.endswith(PACKAGES):
                 self.content = download_package(url)
+            elif name.startswith(ONE_POSTGRES):
+                self.content = postgres_list(name.removeprefix(ONE_POSTGRES), path)
             else:
                 self.content = download_list(url, self.headers.get("Accept", "*/*"))
                 if files := {"npm": "npm", "pypi": "wheels"}.get(name):

@@ -148,7 +148,7 @@ version_is_shown_and_chosen() {
     fails pm service create shop redis --version 16 | has 'Only a managed PostgreSQL'
     pm service create shop other --plugin postgres --version 16
     equal "$(pm service show shop | grep -c '^version  PostgreSQL')" 2
-    pm service upgrade shop other --yes
+    pm service upgrade shop other --to 16 --yes
     pm service show shop other | has 'version  PostgreSQL 16.'
     with_database shop ', version: 17, extensions: [vector]'
     pm deploy shop | has 'pm service upgrade shop db --to 17'

@@ -77,8 +77,11 @@ impl State {
         if let Some(served) = &application.serves {
             let (owner, service) = (self.typed(served.application), &served.service);
             let command = format!("pm service upgrade {owner} {service}");
-            used.upgrade_command = Some(match tool.default_series {
-                Some(major) if used.has_ended => format!("{command} --to {major}"),
+            // Without `--to`, a patch could become a major upgrade.
+            let present = application.live_toolchain().and(application.server_major);
+            used.upgrade_command = Some(match (tool.default_series, present) {
+                (Some(major), _) if used.has_ended => format!("{command} --to {major}"),
+                (_, Some(major)) => format!("{command} --to {major}"),
                 _ => command,
             });
         }

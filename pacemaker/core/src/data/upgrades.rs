@@ -114,7 +114,7 @@ impl LogCommand for UpgradeServer {
         let fetches = if self.undo {
             None
         } else {
-            server.upgrade_target(self.to, change.state.protocol)
+            server.upgrade_target(self.to)
         };
         let serves = ServiceReference {
             application: self.application,

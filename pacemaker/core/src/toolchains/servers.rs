@@ -7,7 +7,6 @@ use common::application::image::Capability;
 use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, NodeId, ServiceName};
 use common::manifest::service::{POSTGRES, server};
-use common::protocol::{Feature, ProtocolVersion};
 use common::secret::Hidden;
 use common::time::Timestamp;
 use common::toolchain::{ANY, PROGRAMS_CREDENTIAL, Tool, ToolSpec, Toolchain, range, tools};
@@ -54,15 +53,11 @@ impl Application {
     }
 
     /// The major version that an upgrade fetches; none if it uses the node's programs.
-    pub(crate) fn upgrade_target(
-        &self,
-        requested: Option<u32>,
-        protocol: ProtocolVersion,
-    ) -> Option<u32> {
-        let default = if protocol.supports(Feature::MinorUpdates) {
-            self.server_major
-        } else {
-            current_major().max(self.server_major)
+    pub(crate) fn upgrade_target(&self, requested: Option<u32>) -> Option<u32> {
+        // A standby cannot follow a new major version.
+        let default = match self.wanted_standby() {
+            Some(_) => self.server_major,
+            None => current_major().max(self.server_major),
         };
         requested.or(self.live_toolchain().and(default))
     }
