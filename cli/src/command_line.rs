@@ -370,6 +370,9 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
             with_connection(global, &verb, up::upgrade::run)
         }
+        Verb::Cluster(cluster::ClusterVerb::Reboot(verb)) => {
+            with_connection(global, &verb, up::reboot::run)
+        }
         Verb::Cluster(cluster::ClusterVerb::Uninstall(verb)) => {
             wait(up::uninstall::run(&verb, global))
         }

@@ -124,6 +124,7 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
             ClusterVerb::Init(_)
             | ClusterVerb::Recover(_)
             | ClusterVerb::Upgrade(_)
+            | ClusterVerb::Reboot(_)
             | ClusterVerb::Uninstall(_),
         ) => {
             return Err(local_only_error());

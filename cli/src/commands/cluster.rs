@@ -64,6 +64,8 @@ pub(crate) enum ClusterVerb {
     Hostname(hostname::HostnameArguments),
     /// Upgrade every machine to the version of this `pm`, over SSH and without losing a request.
     Upgrade(UpgradeArguments),
+    /// Reboot the machines that need it, one at a time, over SSH.
+    Reboot(RebootArguments),
     /// Back up the running cluster to a file or to the bucket, for `pm up --restore`.
     Backup(backup::BackupArguments),
     /// Choose where backups are kept: on the pacemakers, or in an S3 bucket.
@@ -118,6 +120,29 @@ pub(crate) struct UpgradeArguments {
     pub(crate) timeout: Time,
 }
 
+/// Arguments of `pm cluster reboot`.
+#[derive(Debug, Args)]
+pub(crate) struct RebootArguments {
+    /// The numbers or names of the nodes [default: the nodes whose reboot is due].
+    #[arg(value_name = "NODE", value_parser = value::node)]
+    pub(crate) nodes: Vec<NodeArgument>,
+    /// Reboot every machine.
+    #[arg(long, conflicts_with = "nodes")]
+    pub(crate) all: bool,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// The `ssh` destination of a machine, if it is not the destination of `pm up` or root@ADDRESS. Can be repeated.
+    #[arg(long, value_name = "USER@HOST")]
+    pub(crate) ssh: Vec<String>,
+    /// A configuration file for `ssh`, instead of ~/.ssh/config.
+    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(crate) ssh_config: Option<PathBuf>,
+    /// The longest wait for each machine to boot, and for the cluster to be healthy again.
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    pub(crate) timeout: Time,
+}
+
 /// Arguments of `pm cluster token`.
 #[derive(Debug, Args)]
 pub(crate) struct TokenArguments {
@@ -158,6 +183,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandR
         ClusterVerb::Init(_)
         | ClusterVerb::Recover(_)
         | ClusterVerb::Upgrade(_)
+        | ClusterVerb::Reboot(_)
         | ClusterVerb::Uninstall(_) => {
             unreachable!("it is dispatched with the other verbs that work on machines")
         }

@@ -121,6 +121,25 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
     )
 }
 
+/// The name of each application with unkept files on a node, with the list and the command of [`written`].
+pub(crate) async fn written_on_node(
+    connection: &Connection,
+    node: NodeId,
+    action: &str,
+) -> CommandResult<Vec<(String, String, String)>> {
+    let applications = connection.client.applications(None, None).await;
+    let mut applications = applications.map_err(connection.failed(action))?;
+    applications.retain(|listed| current_instances(listed).any(|instance| instance.node == node));
+    let mut found = Vec::new();
+    for listed in applications {
+        // The list does not say what instances have written.
+        let detailed = connection.client.application(listed.id).await;
+        let files = written(&detailed.map_err(connection.failed(action))?, Some(node));
+        found.extend(files.map(|(list, command)| (listed.name, list, command)));
+    }
+    Ok(found)
+}
+
 /// Describes the files that the current instances, on one node or on all, have written outside of the kept paths.
 /// Returns a list such as "2 MB to `data`, 12 KB to `db.json`", and the command that keeps them.
 pub(crate) fn written(view: &ApplicationView, node: Option<NodeId>) -> Option<(String, String)> {

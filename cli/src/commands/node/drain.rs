@@ -11,7 +11,7 @@ use common::time::Span;
 use tokio::time::Instant;
 
 use super::{suggest_list, view};
-use crate::commands::keep::{current_instances, written};
+use crate::commands::keep::written_on_node;
 use crate::connection::Connection;
 use crate::connection::follow::INTERRUPTED;
 use crate::error::{CommandError, CommandResult};
@@ -39,16 +39,8 @@ pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> 
     if schedulable.map(|heart| heart.id).eq([node]) {
         warnings.push(format!("Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."));
     }
-    let applications = connection.client.applications(None, None).await;
-    let mut applications = applications.map_err(connection.failed(action.clone()))?;
-    applications.retain(|listed| current_instances(listed).any(|instance| instance.node == node));
-    for listed in applications {
-        // The list does not say what instances have written.
-        let detailed = connection.client.application(listed.id).await;
-        let detailed = detailed.map_err(connection.failed(action.clone()))?;
-        if let Some((list, command)) = written(&detailed, Some(node)) {
-            warnings.push(format!("`{}` has written {list}, which its instances on other nodes do not get. To move these files too, run `{command}` before the drain.", listed.name));
-        }
+    for (name, list, command) in written_on_node(connection, node, &action).await? {
+        warnings.push(format!("`{name}` has written {list}, which its instances on other nodes do not get. To move these files too, run `{command}` before the drain."));
     }
     if yes || warnings.is_empty() || !io::stdin().is_terminal() {
         for warning in warnings {

@@ -281,14 +281,19 @@ impl Shell<'_> {
             },
         )
     }
-}
 
-impl Drop for Shell<'_> {
-    fn drop(&mut self) {
+    /// Closes the shared connection. The next command opens a new connection.
+    fn disconnect(&self) {
         if let Some(destination) = &self.destination {
             // If this fails, the shared connection ends by itself.
             drop(self.ssh(&["-O", "exit"], destination).output());
         }
+    }
+}
+
+impl Drop for Shell<'_> {
+    fn drop(&mut self) {
+        self.disconnect();
     }
 }
 
@@ -305,6 +310,13 @@ impl Server<'_> {
         payload: impl Read,
     ) -> CommandResult<T> {
         self.shell.run_step(&self.program, step, payload)
+    }
+
+    /// Runs a fixed script, and closes the connection, which would hang after a reboot.
+    pub(super) fn run_and_disconnect(&self, script: &str, action: &str) -> CommandResult<String> {
+        let output = self.shell.run(script, io::empty(), action);
+        self.shell.disconnect();
+        output
     }
 
     /// Updates the facts.

@@ -1,60 +1,46 @@
 //! `pm cluster upgrade`: installs this program on every machine, one at a time, and checks the cluster after each.
 
-mod health;
-
-use std::time::Duration;
-
 use agent::VERSION;
 use common::api::network;
 use common::id::NodeId;
 use common::launch::quoted;
-use common::node::Node;
 use common::protocol::ProtocolVersion;
 use serde_json::json;
 use tokio::time::Instant;
 
-use self::health::{ClusterHealth, HealthyInstances};
-use super::POLL_INTERVAL;
+use super::health::{ClusterHealth, HealthyInstances};
+use super::rolling::RollingChange;
 use super::server::{Server, Uploader};
 use crate::commands::cluster::UpgradeArguments;
 use crate::commands::machine::Step;
 use crate::commands::machine::service::PREVIOUS;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
-use crate::error::{CommandError, CommandResult, code};
+use crate::error::{CommandError, CommandResult};
 
 const ACTION: &str = "upgrade the cluster";
-/// How long the cluster must be healthy without interruption: longer than it takes to notice a silent node.
-const STABLE_PERIOD: Duration = Duration::from_secs(4);
 
 pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -> CommandResult {
-    let before = ClusterHealth::read(connection).await?;
+    let before = ClusterHealth::read(connection, ACTION).await?;
+    let rolling = RollingChange {
+        connection,
+        action: ACTION,
+        before: &before,
+        timeout: arguments.timeout.0.duration(),
+        machines_usage: "pm cluster upgrade USER@HOST",
+    };
     let expected = unfinished(connection)?.unwrap_or_else(|| before.instances());
-    if let Some(reason) = before.regression_since(&expected) {
-        let error = CommandError::new(
-            code::PROBLEMS,
-            ACTION,
-            format!("{reason}; nothing was changed"),
-        );
-        return Err(error.next("`pm cluster status` says what to do"));
-    }
+    rolling.check_healthy(&expected)?;
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
-    let mut servers = connect_all(connection, &uploader, &before, arguments).await?;
+    let machines = &arguments.machines;
+    let mut servers = rolling.connect(&uploader, &before.nodes, machines).await?;
     servers.retain(|(_, server)| !server.is_up_to_date());
     check_no_downgrade(&before, &servers)?;
     record_progress(connection, Some(&expected))?;
 
     let mut upgraded = Vec::new();
     while !servers.is_empty() {
-        // The leader may have changed, so it is looked up each time.
-        let leader = connection
-            .client
-            .cluster()
-            .await
-            .ok()
-            .and_then(|view| view.leader);
-        servers.sort_by_key(|(node, _)| (Some(*node) == leader, before.is_pacemaker(*node), *node));
-        let (node, server) = servers.remove(0);
+        let (node, server) = rolling.take_next(&mut servers).await;
         let version = server.facts.program.version.as_deref().unwrap_or("unknown");
         connection.inform(&format!(
             "{server}: upgrading node {node} from {version} to {VERSION}"
@@ -62,8 +48,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
         let mut result = server.run_step(&Step::Upgrade);
         upgraded.push((node, server));
         if result.is_ok() {
-            result =
-                wait_until_healthy(connection, &expected, arguments.timeout.0.duration()).await;
+            let regression = |now: &ClusterHealth| now.regression_since(&expected);
+            result = rolling.wait_until_healthy(regression, Instant::now()).await;
         }
         if let Err(error) = result {
             return Err(stopped(connection, error, &before, &upgraded).await);
@@ -110,64 +96,6 @@ fn record_progress(connection: &Connection, expected: Option<&HealthyInstances>)
     Ok(())
 }
 
-/// Reaches every node before any is changed.
-async fn connect_all<'a>(
-    connection: &Connection,
-    uploader: &'a Uploader,
-    health: &ClusterHealth,
-    arguments: &UpgradeArguments,
-) -> CommandResult<Vec<(NodeId, Server<'a>)>> {
-    let connect = async |destination| {
-        let server = uploader.connect(destination, &connection.progress).await?;
-        let node = server
-            .facts
-            .node
-            .as_ref()
-            .filter(|node| node.cluster == health.status.id);
-        let reason = format!("{server} is not a node of this cluster");
-        let node = node
-            .ok_or_else(|| CommandError::new(code::OTHER_CLUSTER, ACTION, reason))?
-            .id;
-        Ok::<_, CommandError>((node, server))
-    };
-    let mut servers = Vec::new();
-    for machine in &arguments.machines {
-        servers.push(connect(Some(machine.clone())).await?);
-    }
-    let login = Logins::load()?.get(&connection.url).cloned();
-    for node in &health.nodes {
-        if servers.iter().all(|(reached, _)| *reached != node.id) {
-            let known = login
-                .as_ref()
-                .and_then(|login| login.machines.get(&node.id.0).cloned());
-            let advice = format!(
-                "say how to reach node {}: `pm cluster upgrade USER@HOST`",
-                node.id
-            );
-            let (reached, server) = connect(known.unwrap_or_else(|| default_destination(node)))
-                .await
-                .map_err(|error| error.next(&advice))?;
-            if reached != node.id {
-                return Err(
-                    CommandError::failed(ACTION, format!("{server} is node {reached}"))
-                        .next(advice),
-                );
-            }
-            servers.push((reached, server));
-        }
-    }
-    servers.sort_by_key(|(node, _)| *node);
-    servers.dedup_by_key(|(node, _)| *node);
-    Ok(servers)
-}
-
-/// `root` at the node's address; none if that belongs to this machine.
-fn default_destination(node: &Node) -> Option<String> {
-    let address = node.description.address;
-    let is_local = std::net::UdpSocket::bind((address, 0)).is_ok();
-    (!is_local).then(|| format!("root@{}", node.public_addresses.first().unwrap_or(&address)))
-}
-
 /// Refuses to install an older program by mistake.
 fn check_no_downgrade(health: &ClusterHealth, servers: &[(NodeId, Server<'_>)]) -> CommandResult {
     let mut versions = servers
@@ -199,29 +127,6 @@ fn is_newer(one: &str, other: &str) -> bool {
     time(one)
         .zip(time(other))
         .is_some_and(|(one, other)| one > other)
-}
-
-async fn wait_until_healthy(
-    connection: &Connection,
-    before: &HealthyInstances,
-    timeout: Duration,
-) -> CommandResult {
-    let (started, mut stable_since) = (Instant::now(), Instant::now());
-    while stable_since.elapsed() < STABLE_PERIOD {
-        let regression = match ClusterHealth::read(connection).await {
-            Ok(now) => now.regression_since(before),
-            Err(error) => Some(error.reason.clone()),
-        };
-        match regression {
-            Some(reason) if started.elapsed() >= timeout => {
-                return Err(CommandError::new(code::PROBLEMS, ACTION, reason));
-            }
-            Some(_) => stable_since = Instant::now() + POLL_INTERVAL,
-            None => {}
-        }
-        host::delay(POLL_INTERVAL).await;
-    }
-    Ok(())
 }
 
 /// Adds to an error how to go back, if that is still possible.

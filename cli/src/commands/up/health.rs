@@ -1,16 +1,15 @@
-//! Decides whether everything that was healthy before an upgrade is healthy again.
+//! Decides whether everything that was healthy before an upgrade or a reboot is healthy again.
 //!
 //! It compares facts, not the sentences of `pm cluster status`, because those differ between versions.
 
 use std::collections::BTreeMap;
 
-use common::api::applications::{InstanceTypeView, InstanceView};
+use common::api::applications::{InstanceTypeView, InstanceView, ServiceView};
 use common::api::{ApplicationView, ClusterStatus};
 use common::id::NodeId;
 use common::instance::InstanceState;
 use common::node::{Node, NodeState};
 
-use super::ACTION;
 use crate::connection::Connection;
 use crate::error::CommandResult;
 
@@ -28,14 +27,14 @@ pub(super) struct ClusterHealth {
 }
 
 impl ClusterHealth {
-    pub(super) async fn read(connection: &Connection) -> CommandResult<Self> {
+    pub(super) async fn read(connection: &Connection, action: &str) -> CommandResult<Self> {
         let client = &connection.client;
         let read = tokio::try_join!(
             client.cluster_status(),
             client.nodes(),
             client.applications(None, None)
         );
-        let (status, nodes, applications) = read.map_err(connection.failed(ACTION))?;
+        let (status, nodes, applications) = read.map_err(connection.failed(action))?;
         Ok(Self {
             status,
             nodes,
@@ -61,11 +60,8 @@ impl ClusterHealth {
                 member.node
             ));
         }
-        if let Some(node) = self
-            .nodes
-            .iter()
-            .find(|node| matches!(node.state, NodeState::Down | NodeState::Stopped))
-        {
+        let is_down = |node: &&Node| matches!(node.state, NodeState::Down | NodeState::Stopped);
+        if let Some(node) = self.nodes.iter().find(is_down) {
             return Some(format!("node {} is down", node.id));
         }
         self.types().find_map(|(name, now)| {
@@ -78,6 +74,29 @@ impl ClusterHealth {
                 )
             })
         })
+    }
+
+    /// The first reason not to reboot another machine. That also needs the nodes and the standbys that could take over.
+    pub(super) fn regression_after_reboot(&self, before: &Self) -> Option<String> {
+        let earlier = before.takeover_obstacles();
+        let mut obstacles = self.takeover_obstacles().into_iter();
+        self.regression_since(&before.instances())
+            .or_else(|| obstacles.find(|obstacle| !earlier.contains(obstacle)))
+    }
+
+    fn takeover_obstacles(&self) -> Vec<String> {
+        let is_drained = |node: &&Node| node.state == NodeState::Draining;
+        let describe = |node: &Node| format!("node {} is still drained", node.id);
+        let mut obstacles: Vec<_> = self.nodes.iter().filter(is_drained).map(describe).collect();
+        for application in &self.applications {
+            let owner = format!("{}/{}", application.workspace, application.name);
+            for ServiceView { name, standby, .. } in &application.services {
+                if standby.as_ref().is_some_and(|standby| !standby.has_copy()) {
+                    obstacles.push(format!("the standby of `{name}` of `{owner}` is behind"));
+                }
+            }
+        }
+        obstacles
     }
 
     /// The number of healthy instances of each type.
