@@ -74,6 +74,12 @@ impl Balancer {
     /// Sends GET `/` for `host` to these routers.
     #[must_use]
     pub fn start(routers: &[SocketAddr], host: &str) -> Self {
+        Self::start_with_interval(routers, host, REQUEST_INTERVAL)
+    }
+
+    /// Starts a balancer that leaves this time between two requests.
+    #[must_use]
+    pub fn start_with_interval(routers: &[SocketAddr], host: &str, interval: Duration) -> Self {
         let shared = Arc::new(Shared {
             host: host.to_owned(),
             routers: Mutex::default(),
@@ -81,7 +87,7 @@ impl Balancer {
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(check_health(shared.clone()));
-        tasks.spawn(send_requests(shared.clone()));
+        tasks.spawn(send_requests(shared.clone(), interval));
         let balancer = Self {
             shared,
             _tasks: tasks,
@@ -168,8 +174,8 @@ async fn check_health(shared: Arc<Shared>) {
     }
 }
 
-async fn send_requests(shared: Arc<Shared>) {
-    let mut interval = tokio::time::interval(REQUEST_INTERVAL);
+async fn send_requests(shared: Arc<Shared>, period: Duration) {
+    let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut in_flight = JoinSet::new();
     loop {

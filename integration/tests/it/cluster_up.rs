@@ -2,6 +2,7 @@
 
 mod disasters;
 mod languages;
+mod patching;
 mod recipes;
 mod rented;
 pub(crate) mod servers;

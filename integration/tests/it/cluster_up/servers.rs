@@ -16,11 +16,14 @@ use crate::support::typed;
 /// The wildcard DNS service of the tests. Only the user's own list of hosts has its names.
 pub(crate) const WILDCARD_DNS: &str = "wildcard.test";
 
+/// The exit code of `systemd-nspawn` when its container has shut down for a reboot.
+const REBOOT_REQUESTED: i32 = 133;
+
 /// Servers that are called `one`, `two` and so on, and the computer of their administrator.
 pub(crate) struct Servers {
     pub(crate) network: Network,
     system: System,
-    machines: Vec<Child>,
+    machines: Vec<(u8, Child)>,
     directory: TempDir,
 }
 
@@ -97,12 +100,13 @@ impl Servers {
                 .arg(dir.join("key.pub"))
                 .arg(format!("{:?}", self.system));
             let log = File::create(dir.join(format!("{namespace}.log")))?;
-            self.machines.push(
+            self.machines.push((
+                *machine,
                 boot.stdin(Stdio::null())
                     .stdout(log)
                     .kill_on_drop(true)
                     .spawn()?,
-            );
+            ));
         }
         for machine in machines {
             let sshd = (network.address(*machine), 22);
@@ -112,6 +116,17 @@ impl Servers {
             .await?;
         }
         Ok(())
+    }
+
+    /// Takes a machine that has shut down for a reboot. It stays off until [`Self::switch_on`].
+    pub(crate) fn take_rebooting(&mut self) -> Result<Option<u8>> {
+        for index in 0..self.machines.len() {
+            let status = self.machines[index].1.try_wait()?;
+            if status.is_some_and(|status| status.code() == Some(REBOOT_REQUESTED)) {
+                return Ok(Some(self.machines.remove(index).0));
+            }
+        }
+        Ok(None)
     }
 
     /// The administrator's working directory.
