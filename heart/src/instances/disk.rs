@@ -1,13 +1,13 @@
 //! Frees space shortly before the disk is full, so that one application's `/tmp` cannot stop its neighbors' writes.
 //!
 //! [`pressure`] decides. The guard deletes caches itself. It leaves each `/tmp` to the main loop, which knows when an
-//! instance has no process. Managed servers, and all other files of instances, are never touched.
+//! instance has no process. Databases, and all other files of instances, are never touched.
 
 mod pressure;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use common::api::disks::DiskFill;
 use common::id::{ApplicationId, InstanceId};
@@ -26,6 +26,7 @@ use crate::cluster::follow::Assignments;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::disk_usage::{disk_fill, entries};
+use crate::machine::processes::children;
 use crate::process::shim::{self, ProcessRecord, StoredSpecification};
 use crate::runtimes::SERVER_PREFIX;
 
@@ -33,6 +34,9 @@ use crate::runtimes::SERVER_PREFIX;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 /// A stopped instance keeps a smaller `/tmp`, because deleting it would not help.
 const WORTHWHILE_BYTES: u64 = 1 << 20;
+/// The process names of database servers, which the kernel cuts after 15 bytes.
+const DATABASE_PROGRAMS: &str = "postgres postmaster mysqld mariadbd mongod redis-server valkey-server keydb-server \
+    dragonfly clickhouse-serv cockroach influxd sqlservr etcd meilisearch qdrant";
 
 /// Watches the disk of the heart's data directory.
 #[derive(Clone, Debug)]
@@ -149,7 +153,9 @@ impl DiskGuard {
 
     /// Returns false if no `/tmp` is worth it.
     async fn clear_largest(&self) -> io::Result<bool> {
-        let owners = self.owners();
+        let all = self.owners().into_iter();
+        let others = all.filter(|owner| !owner.pid.is_some_and(runs_database));
+        let owners: Vec<_> = host::blocking(move || Ok(others.collect())).await?;
         let sizes = self.measure(&owners).await?;
         // Space may have been freed during the measurement.
         let chosen = pressure::choose(&sizes, self.fill().await?);
@@ -228,5 +234,48 @@ impl DiskGuard {
                 tracing::warn!(%application, %error, "could not delete a build cache");
             }
         }
+    }
+}
+
+/// True if a process or a descendant is a database server, as in an image. Skips processes that have ended. Blocks.
+fn runs_database(pid: u32) -> bool {
+    let mut open = vec![pid];
+    while let Some(pid) = open.pop() {
+        let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+        if DATABASE_PROGRAMS
+            .split(' ')
+            .any(|known| known == name.trim())
+        {
+            return true;
+        }
+        open.extend(children(pid));
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn database_is_recognized_below_its_start_script() {
+        let found = ["mariadbd", "gunicorn"].map(|name| {
+            let script = "(printf $0 >/proc/self/comm; echo; read line); true";
+            let mut shell = Command::new("sh")
+                .args(["-c", script, name])
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap();
+            shell.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+            let is_database = runs_database(shell.id());
+            shell.wait().unwrap();
+            is_database
+        });
+
+        assert_eq!(found, [true, false]);
     }
 }

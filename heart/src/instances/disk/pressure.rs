@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use common::api::disks::DiskFill;
 
-/// With less free space, an instance is restarted. At 100 MB/s, this leaves three seconds until retained files are
-/// given up, and seven until a database fails over.
+/// With less free space, an instance is restarted. At 100 MB/s, this leaves seven seconds until a database fails over.
 const MARGIN_BYTES: u64 = 768 << 20;
 /// On a small disk, the margin is one in this many bytes, so that the disk is crowded before it is critical.
 const MARGIN_SHARE: u64 = 6;

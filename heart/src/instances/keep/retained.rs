@@ -23,8 +23,6 @@ use crate::machine::directories::{Directories, WorkDirectory};
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The share of the disk for retained files. Most of them are never asked for.
 const BUDGET_PERCENT: u64 = 10;
-/// Retained files are given up to leave this much free, or as much as their budget on a small disk.
-const FREE_MIN_BYTES: u64 = 500_000_000;
 /// The most retained instances of a node, because each check reads all their records.
 const INSTANCES_MAX: usize = 1000;
 /// The time between two checks of these limits, as for logs.
@@ -175,7 +173,7 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
     }
     let retained = all.iter().map(|(_, record)| record.bytes).sum();
     let disk = host::used_bytes(directories.root()).zip(host::free_bytes(directories.root()));
-    let budget = disk.map_or(retained, |(used, free)| budget(used, free, retained));
+    let budget = disk.map_or(retained, |(used, free)| budget(used, free));
     let budget = budget.min(retained.checked_sub(missing_bytes).unwrap_or(retained));
     for (directory, record) in beyond_limits(all, SystemTime::now(), budget) {
         tracing::info!(application = %record.application, bytes = record.bytes, "deleting the files that a removed instance had written");
@@ -183,10 +181,9 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
     }
 }
 
-/// The bytes that may be retained on a disk whose `used` bytes include `retained` ones.
-fn budget(used: u64, free: u64, retained: u64) -> u64 {
-    let share = (used + free) / 100 * BUDGET_PERCENT;
-    share.min((free + retained).saturating_sub(FREE_MIN_BYTES.min(share)))
+/// The bytes that may be retained. An application that fills the disk must not cost its neighbors their files.
+fn budget(used: u64, free: u64) -> u64 {
+    (used + free) / 100 * BUDGET_PERCENT
 }
 
 /// The instances to give up: expired ones, those that exceed the budget alone, and then the oldest.
@@ -241,10 +238,9 @@ mod tests {
     }
 
     #[test]
-    fn the_budget_shrinks_when_the_disk_is_short() {
-        assert_eq!(budget(500, 500, 80), 100);
-        assert_eq!(budget(950, 50, 80), 30);
-        assert_eq!(budget(1000, 0, 80), 0);
+    fn the_budget_stays_when_the_disk_fills() {
+        assert_eq!(budget(500, 500), 100);
+        assert_eq!(budget(1000, 0), 100);
     }
 
     #[test]
