@@ -126,16 +126,14 @@ impl ToolChoice<'_> {
             .filter(|found| found.name == tool.name && found.architecture == ARCH)
             .collect();
 
-        let listed = self.list().await?;
+        let versions = stored.iter().map(|found| range::numbers(&found.version));
+        let mut available: Vec<_> = versions.collect();
+        let is_stored = tool.choose(self.request, &available).is_some();
+        let listed = self.list(is_stored).await?;
         if self.cancelled.is_cancelled() {
             return Err(aborted());
         }
-        let mut available = listed.as_deref().unwrap_or_default().to_vec();
-        available.extend(
-            stored
-                .iter()
-                .map(|toolchain| range::numbers(&toolchain.version)),
-        );
+        available.extend_from_slice(listed.as_deref().unwrap_or_default());
         let Some(numbers) = tool.choose(self.request, &available) else {
             return self
                 .fall_back(listed.err(), &available)
@@ -165,14 +163,14 @@ impl ToolChoice<'_> {
     }
 
     /// The origin's answer: its versions, or an error. Mere slowness fails the build instead, because a release keeps
-    /// whatever a fallback chooses.
-    async fn list(&self) -> Result<Result<Vec<Vec<u32>>, Failure>, Failure> {
+    /// whatever a fallback chooses. A stored toolchain that fits is good enough, though.
+    async fn list(&self, is_stored: bool) -> Result<Result<Vec<Vec<u32>>, Failure>, Failure> {
         let title = self.script.tool.title;
-        let slow = format!("could not list the versions of {title} within {LIST_TIMEOUT}");
+        let slow = format!("could not list the versions of {title} in time");
         for _ in 0..LIST_ATTEMPTS {
             let started = Instant::now();
             let outcome = self.run(None).await;
-            if outcome.is_ok() || started.elapsed() < LIST_TIMEOUT.duration() {
+            if is_stored || !outcome.as_ref().is_err_and(|error| is_slow(error, started)) {
                 return Ok(outcome.and_then(|()| self.script.listed_versions()));
             }
             self.print(vec![slow.clone()]).await?;
@@ -284,6 +282,14 @@ impl ToolChoice<'_> {
     }
 }
 
+/// True if a listing ran out of time, or if its origin accepted the connection and then stalled. A failure to connect
+/// means that the node has no way out.
+fn is_slow(error: &Failure, started: Instant) -> bool {
+    let signs = ["Read timed out", "read operation timed out"];
+    started.elapsed() >= LIST_TIMEOUT.duration()
+        || signs.iter().any(|sign| error.output_tail.contains(sign))
+}
+
 /// The command that replaces the nodes' program with a toolchain. A managed server has the name `SERVICE.APP`.
 fn retry_command(tool: &Tool, application: &str, wanted: &str) -> String {
     let is_server = tool.runtime.unwrap_or_default().starts_with(SERVER_PREFIX);
@@ -313,6 +319,17 @@ fn describe_series(tool: &Tool, versions: &[Vec<u32>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stalled_origin_is_slow_but_an_unreachable_origin_is_not() {
+        let found = ["Read timed out.", "Connection to mirror timed out."].map(|output| {
+            let mut error = failure(FailureCode::PrepareFailed, "pip failed");
+            error.output_tail.push_str(output);
+            is_slow(&error, Instant::now())
+        });
+
+        assert_eq!(found, [true, false]);
+    }
 
     /// S8
     #[test]

@@ -25,6 +25,8 @@ const DIFFERENCES_LISTED: usize = 20;
 const FRONTEND: &str = "docker/dockerfile";
 /// The timeout for checking whether the standard frontend can be fetched.
 const FRONTEND_TIMEOUT: Duration = Duration::from_secs(20);
+/// The number of timeouts after which the registry counts as unreachable, for this build only.
+const FRONTEND_ATTEMPTS: usize = 3;
 /// The directory of the fetched programs in the sandbox.
 const FETCHED_PATH: &str = "/run/paasmaker/builder";
 /// The directories in which packages install `docker-buildx`.
@@ -254,7 +256,7 @@ fn is_standard(frontend: &str) -> bool {
 }
 
 async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
-    let asking = async {
+    let ask = || async move {
         let image = RemoteImage::new(name, registries)?;
         let digest = image.digest().await?;
         // A pinned name has its digest without a request. For others, the manifest would count as one more pull.
@@ -264,10 +266,12 @@ async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
             Ok(())
         }
     };
-    matches!(
-        tokio::time::timeout(FRONTEND_TIMEOUT, Box::pin(asking)).await,
-        Ok(Ok(()))
-    )
+    for _ in 0..FRONTEND_ATTEMPTS {
+        if let Ok(answer) = tokio::time::timeout(FRONTEND_TIMEOUT, Box::pin(ask())).await {
+            return answer.is_ok();
+        }
+    }
+    false
 }
 
 /// The mirrors as a source policy, because the engine's own setting covers only Docker Hub, and no login.
