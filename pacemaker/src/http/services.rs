@@ -377,13 +377,16 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
         );
         return Err(Failure::bad_request("service_invalid", reason));
     }
+    let mut service = ServiceSpec::new(service, plugin);
+    service.version = version;
+    let obstacle = api.read(|state| state.version_obstacle(&workspace, &application, &service));
+    if let Some(reason) = obstacle {
+        return Err(Failure::bad_request("service_invalid", reason));
+    }
     let command = Command::AddService(AddService {
         workspace,
         application,
-        service: ServiceSpec {
-            version,
-            ..ServiceSpec::new(service, plugin)
-        },
+        service,
     });
     let job = match api.propose(call.key.once(command)).await? {
         Outcome::Done => None,

@@ -22,7 +22,7 @@ use crate::transition::Transition;
 
 impl Offer {
     /// True if applications of this workspace may use it.
-    pub(super) fn is_for(&self, workspace: &WorkspaceStub) -> bool {
+    pub(crate) fn is_for(&self, workspace: &WorkspaceStub) -> bool {
         self.workspaces.is_empty() || self.workspaces.contains(workspace)
     }
 }

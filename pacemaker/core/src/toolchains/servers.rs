@@ -5,7 +5,7 @@
 
 use common::application::image::Capability;
 use common::application::{ServiceSpec, VersionSpec};
-use common::id::{ApplicationId, NodeId, ServiceName};
+use common::id::{ApplicationId, ApplicationName, NodeId, ServiceName, WorkspaceStub};
 use common::manifest::service::{POSTGRES, server};
 use common::secret::Hidden;
 use common::time::Timestamp;
@@ -103,6 +103,34 @@ impl Application {
 }
 
 impl State {
+    /// The reason why a service that is being added would not get the version that it names.
+    #[must_use]
+    pub fn version_obstacle(
+        &self,
+        workspace: &WorkspaceStub,
+        name: &ApplicationName,
+        service: &ServiceSpec,
+    ) -> Option<&'static str> {
+        let (major, kind) = service.version.zip(server(service.plugin.as_str()))?;
+        let owner = self.application_by_name(self.workspace_by_stub(workspace)?.id, name);
+        let original = owner.and_then(|owner| self.preview_source(owner));
+        let mut owners = owner.into_iter().chain(original);
+        if let Some(server) = owners.find_map(|owner| self.server_of(owner.id, &service.name)) {
+            let reason = "The service has the version of an existing server, which only `pm service upgrade` changes.";
+            return (server.current.is_some() && server.server_major != Some(major))
+                .then_some(reason);
+        }
+        let offer = self.offers.get(&service.plugin);
+        if offer.is_some_and(|offer| offer.is_for(workspace)) {
+            return Some(
+                "The service would be on a shared server, whose version cannot be chosen.",
+            );
+        }
+        let installed = self.newest_installed(kind.runtime, ANY).unwrap_or_default();
+        (!self.has_toolchains() && installed.first() != Some(&major))
+            .then_some("Without toolchains, a server gets the newest PostgreSQL of the nodes.")
+    }
+
     /// The toolchain for the new managed server of a service; none if it gets the node's program.
     #[must_use]
     pub fn tool_for_server(

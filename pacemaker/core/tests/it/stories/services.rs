@@ -276,3 +276,19 @@ fn service_can_be_detached_again_when_the_release_without_it_has_failed() {
     let refusal = world.apply(&change(None)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid, "it has none by now");
 }
+
+#[test]
+fn version_that_cannot_apply_is_refused() {
+    let mut world = World::new(75, 1);
+    let (workspace, name) = ("default".parse().unwrap(), hello(1).application);
+    let mut service = with_database("small").services[0].clone();
+    service.plugin = PluginName::parse(POSTGRES).unwrap();
+    world.apply(&offer_to(&[])).unwrap();
+
+    let unnamed = world.state.version_obstacle(&workspace, &name, &service);
+    service.version = Some(16);
+    let named = world.state.version_obstacle(&workspace, &name, &service);
+
+    assert_eq!(unnamed, None);
+    assert!(named.unwrap().contains("shared server"));
+}
