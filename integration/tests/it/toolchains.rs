@@ -51,6 +51,7 @@ impl Workbench {
             let mut bash = Command::new("bash");
             bash.env("XDG_CONFIG_HOME", self.dev.config_home())
                 .env("PM", self.dev.program()?)
+                .env("API", self.dev.api()?)
                 .env("ROUTER", self.dev.router()?.to_string())
                 .env("HOST", DevProcess::host("NAME"))
                 .env("DATA", self.dev.data());

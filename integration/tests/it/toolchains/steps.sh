@@ -48,6 +48,7 @@ update_takes_the_newest_patch() {
     until pm status shop | grep 'Node.js 22.11.0: 22.* is available; `pm deploy --update-tools shop` updates it'; do pause; done
     pm status blog | fails grep available
     { pm cluster status || true; } | grep -x '  pm deploy --update-tools shop'
+    until curl -fsS --noproxy '*' "$API/metrics" | grep '^pm_pacemaker_outdated [1-9]'; do pause; done
     pm deploy --update-tools shop
     visit shop | grep -E '^v22\.[2-9][0-9]\.'
 }

@@ -176,3 +176,18 @@ fn outage_is_reported_after_a_milder_problem_but_not_the_reverse() {
         ["requests are slow", "requests fail"]
     );
 }
+
+#[test]
+fn restart_for_disk_space_is_reported() {
+    let mut world = World::new(82, 1);
+    world.deploy_ok(&hello(1));
+    let channel = subscribe(&mut world, Scope::Cluster);
+
+    for heart in world.hearts.values_mut() {
+        heart.run_out_of_disk(world.now);
+    }
+    world.run_for(1_000);
+    record_alerts(&mut world);
+
+    assert_eq!(titles(&world, channel), ["web ran out of disk space"]);
+}

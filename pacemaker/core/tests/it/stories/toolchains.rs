@@ -5,6 +5,7 @@ use common::assignment::{HeartReport, NewerTool, SystemUpdates};
 use common::id::{NodeId, PluginName};
 use common::manifest::runtime;
 use common::node::Role;
+use common::recipe::RecipeVersion;
 use common::time::Span;
 use common::toolchain::{ToolSpec, Toolchain};
 use pacemaker_core::command::{Command, RecordIncidents, RegisterNode};
@@ -139,4 +140,20 @@ fn outdated_list_is_sent_at_most_weekly() {
     });
 
     assert_eq!(counts, [1, 1, 1, 2]);
+}
+
+#[test]
+fn old_recipe_is_listed_with_its_command() {
+    let mut world = World::new(1, 1);
+    let mut spec = version_spec("code", vec![instance_type("web", 1)]);
+    spec.recipe = Some(RecipeVersion {
+        name: "gitea".parse().unwrap(),
+        version: "1.0".to_owned(),
+        supported_until: None,
+    });
+    world.deploy_ok(&spec);
+
+    let rows = world.state.outdated(&NodeReports::default(), world.now);
+
+    assert_eq!(rows[0].command, "pm install gitea --update --name code");
 }

@@ -3,6 +3,7 @@
 use common::id::ApplicationId;
 use common::manifest::service::POSTGRES;
 use common::time::Span;
+use common::toolchain::{Tool, ToolView};
 use pacemaker_core::command::{Command, RecordUpgrade, RejectionCode, UpgradeServer};
 use pacemaker_core::data::UpgradeOutcome;
 
@@ -128,4 +129,21 @@ fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
     apply_step(&mut world, UpgradeOutcome::Serving(17));
 
     assert_eq!(readiness(&world).to_back_up, [name()]);
+}
+
+#[test]
+fn outdated_database_gets_the_command_for_its_service() {
+    let world = backing_up();
+    let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
+    let mut tool = ToolView {
+        name: postgres.name.to_owned(),
+        version: "18.1".to_owned(),
+        ..ToolView::default()
+    };
+
+    world.state.assess_tool(SERVER, &mut tool, world.now);
+
+    let owner = &world.state.applications()[&SHOP].name;
+    let command = format!("pm service upgrade {owner} {}", name());
+    assert_eq!(tool.upgrade_command, Some(command));
 }

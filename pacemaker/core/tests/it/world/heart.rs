@@ -127,6 +127,14 @@ impl Heart {
         }
     }
 
+    /// Ends every process as the disk guard does.
+    pub(crate) fn run_out_of_disk(&mut self, now: Timestamp) {
+        for process in self.processes.values_mut() {
+            process.is_alive = false;
+            process.fail(FailureCode::Disk, now, 10_000);
+        }
+    }
+
     fn report(&mut self) -> HeartReport {
         HeartReport {
             incarnation: self.incarnation,
