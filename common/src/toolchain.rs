@@ -107,7 +107,9 @@ impl ToolView {
     #[must_use]
     pub fn pin_advice(&self) -> Option<String> {
         let (tool, wanted) = (Tool::find(&self.name)?, &self.wanted);
-        let mut newest = tool.default_series.map_or(vec![u32::MAX], range::numbers);
+        let mut newest = tool
+            .default_series
+            .map_or_else(|| vec![u32::MAX], range::numbers);
         newest.extend([u32::MAX; 2]);
         (self.has_ended && !tool.allows(wanted, &newest))
             .then(|| format!("the project asks for `{wanted}`, so change that and deploy"))

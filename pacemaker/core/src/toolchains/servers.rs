@@ -59,7 +59,7 @@ impl Application {
             Some(_) => self.server_major,
             None => current_major().max(self.server_major),
         };
-        requested.or(self.live_toolchain().and(default))
+        requested.or_else(|| self.live_toolchain().and(default))
     }
 
     /// The release of a managed server with the newest toolchain of a major version, and those that its data needs.

@@ -63,10 +63,8 @@ impl Members {
             .read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
         let nodes = self.replica.read(State::nodes);
         let requests = async {
-            let group = self
-                .leaders_view(&local)
-                .await
-                .unwrap_or_else(|| local.clone());
+            let leaders_view = self.leaders_view(&local).await;
+            let group = leaders_view.unwrap_or_else(|| local.clone());
             (self.query_all(&group, STATUS_TIMEOUT).await, group)
         };
         let ((statuses, group), checks) =
