@@ -28,9 +28,9 @@ END
 }
 
 # The program is on the disk already, because its upload would take minutes.
-create_disk() {
-    rm -rf disk added
-    mkdir -p root added/etc/{paasmaker,systemd/network}
+create_empty_disk() {
+    rm -rf empty added
+    mkdir -p root added/etc/{paasmaker,ssh/sshd_config.d,systemd/network}
     install -D pm added/usr/local/bin/pm
     install -D -m 600 key.pub added/root/.ssh/authorized_keys
     echo PM_TOOLCHAINS=off >added/etc/paasmaker/environment
@@ -39,12 +39,17 @@ create_disk() {
     : >added/etc/machine-id
     printf '%s\n' '[Match]' 'Name=en*' '[Network]' "Address=$server/24" "Gateway=$outside" "DNS=$outside" \
         >added/etc/systemd/network/10-test.network
-    unshare --mount sh -ec 'mount -t overlay overlay -o "lowerdir=added:$0" root; mkfs.ext4 -q -d root disk 8G' "$image"
+    # A user's session would cost ten seconds per login.
+    echo 'UsePAM no' >added/etc/ssh/sshd_config.d/test.conf
+    unshare --mount sh -ec 'mount -t overlay overlay -o "lowerdir=added:$0" root; mkfs.ext4 -q -d root empty 8G' "$image"
 }
 
 power_on() {
+    local options='root=/dev/vda ro console=ttyS0 mitigations=off norandmaps cryptomgr.notests'
+    # AppArmor stays on, and the agent loads its own profile. Compiling Debian's profiles would take 45 seconds.
+    options+=' systemd.mask=apparmor.service systemd.mask=ldconfig.service'
     client qemu-system-x86_64 -accel tcg -cpu Westmere -smp 1 -m 2048 -nodefaults -display none \
-        -kernel "$image/vmlinuz" -initrd "$image/initrd.img" -append 'root=/dev/vda ro console=ttyS0 mitigations=off' \
+        -kernel "$image/vmlinuz" -initrd "$image/initrd.img" -append "$options" \
         -drive "file=$PWD/disk,format=raw,if=virtio,cache=unsafe,discard=unmap" -device virtio-rng-pci \
         -netdev tap,id=test,ifname=tap0,script=no,downscript=no -device virtio-net-pci,netdev=test,romfile= \
         -chardev file,id=console,path=console,append=on -serial chardev:console -pidfile "$PWD/qemu.pid" -daemonize

@@ -1,4 +1,5 @@
-# Runs on the server. Prints the percentages of its only processor that the agent and the applications get.
+# Runs on the server. Prints the percentages of its only processor that the agent and the applications get, from
+# the first line of its input on.
 set -eu
 agent=$(systemctl show --property ControlGroup --value paasmaker)
 # The busy server must not delay this shell between two readings, so it uses only built-in commands there.
@@ -8,6 +9,8 @@ sample() {
     now=${EPOCHREALTIME/./}
 }
 
+echo ready
+read -r
 sample
 agent_before=$agent_time applications_before=$applications_time began=$now
 sleep 20

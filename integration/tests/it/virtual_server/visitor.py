@@ -16,7 +16,7 @@ SERVER = sys.argv[1]
 ACKNOWLEDGED = Path("acknowledged")
 REQUEST_TIMEOUT = 60
 # The disk would be full after one minute.
-FILL_TIMEOUT = 240
+FILL_TIMEOUT = 180
 # A restart that leaves less has not deleted the temporary files.
 FREED_BYTES = 3_000_000_000
 WRITE_INTERVAL = 0.2
@@ -86,16 +86,20 @@ def request_error_pages(is_done):
 
 
 def saturate(*command):
-    """Runs a command while both the router and an endless loop want the whole processor."""
+    """Runs shares.sh while both the router and an endless loop want the whole processor."""
+    # Under that load, a login would take minutes.
+    sampler = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    assert sampler.stdout.readline() == "ready\n"
     request("greedy", "/spin", "POST")
     is_done = threading.Event()
     with ThreadPoolExecutor(CONNECTIONS) as pool:
         clients = [pool.submit(request_error_pages, is_done) for _ in range(CONNECTIONS)]
         try:
-            subprocess.run(command, check=True)
+            print(sampler.communicate("start\n")[0])
         finally:
             is_done.set()
     request("greedy", "/rest", "POST")
+    assert sampler.returncode == 0
     for client in clients:
         client.result()
 
