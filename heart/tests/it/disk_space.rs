@@ -10,8 +10,8 @@ use testing::{SmallDisk, need, require};
 use crate::faults::random_text;
 use crate::node::{Node, eventually};
 
-/// The disk: some 11 MB more than what is kept free.
-const KIBIBYTES: usize = 43_000;
+/// The disk: some 11 MB more than what is kept free and the heart's reserve.
+const KIBIBYTES: usize = 45_048;
 const MEGABYTE: usize = 1_000_000;
 
 /// A heart with a disk of its own; what is first is dropped first.
