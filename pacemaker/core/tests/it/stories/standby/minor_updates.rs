@@ -28,11 +28,11 @@ impl Fixture {
 
     /// A round in which the standby streams, and the primary is at this stage.
     fn streaming_round(&mut self, stage: ServerStage) -> Option<ReplicationStep> {
-        let standby = self.world.state.standby_node(SERVER).unwrap();
-        self.round(&[
-            (self.data_node().unwrap(), stage),
-            (standby, ServerStage::Streaming),
-        ])
+        let standby = self.world.state.standby_node(SERVER);
+        let Some((primary, standby)) = self.data_node().zip(standby) else {
+            panic!("the database has no standby");
+        };
+        self.round(&[(primary, stage), (standby, ServerStage::Streaming)])
     }
 
     /// Lets the standby catch up under a new leader, and returns the step after that.
