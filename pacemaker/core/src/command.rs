@@ -9,7 +9,7 @@ pub(crate) mod once;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::DynLogCommand;
 
 pub use crate::applications::Deployed;
 pub use crate::nodes::JoinTokenRecord;
@@ -38,7 +38,7 @@ macro_rules! commands {
     }
 
             /// The rules of the command.
-            pub(crate) fn rules(&self) -> &dyn LogCommand {
+            pub(crate) fn rules(&self) -> &dyn DynLogCommand {
                 match self {
                     $($(Self::$name(command) => command,)+)+
                 }

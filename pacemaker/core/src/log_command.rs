@@ -11,16 +11,44 @@ use crate::transition::Transition;
 
 /// A command that can be in the log. [`Command`](crate::command::Command) lists them all.
 pub(crate) trait LogCommand {
+    /// The protocol feature that it always uses. None if every program supports the command.
+    ///
+    /// If the feature depends on its fields, implement [`needs`](Self::needs) instead. With neither, the build fails.
+    const NEEDS: Option<Feature> = panic!("a command must define `NEEDS` or `needs`");
+
     /// The newest protocol feature that it uses. None if every program supports all of it.
     ///
     /// A field that came with a protocol version is `None`, empty or false if it was not given.
-    fn needs(&self) -> Option<Feature>;
+    fn needs(&self) -> Option<Feature> {
+        Self::NEEDS
+    }
 
     /// What it is about to do, in words and without secrets. None if users do not request it.
     fn audit(&self, state: &State) -> Option<AuditMessage>;
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
+}
+
+/// A [`LogCommand`] as a trait object, which cannot have constants.
+pub(crate) trait DynLogCommand {
+    fn needs(&self) -> Option<Feature>;
+    fn audit(&self, state: &State) -> Option<AuditMessage>;
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;
+}
+
+impl<T: LogCommand> DynLogCommand for T {
+    fn needs(&self) -> Option<Feature> {
+        LogCommand::needs(self)
+    }
+
+    fn audit(&self, state: &State) -> Option<AuditMessage> {
+        LogCommand::audit(self, state)
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        LogCommand::apply(self, change)
+    }
 }
 
 /// The sentence about a command in the audit log.

@@ -32,9 +32,7 @@ pub struct AddLogDrain {
 }
 
 impl LogCommand for AddLogDrain {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::LogDrains)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::LogDrains);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("added a log drain to {}", self.receiver);
@@ -77,9 +75,7 @@ impl RemoveLogDrain {
 }
 
 impl LogCommand for RemoveLogDrain {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::LogDrains)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::LogDrains);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = format!("removed the log drain to {}", self.find(state)?.receiver);

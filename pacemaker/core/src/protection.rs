@@ -53,9 +53,7 @@ pub struct SetApprovers {
 }
 
 impl LogCommand for Protect {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Protection);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match self.approvers {
@@ -105,9 +103,7 @@ impl LogCommand for Protect {
 }
 
 impl LogCommand for SetApprovers {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Protection);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let names: Vec<&str> = self.approvers.iter().map(UserName::as_str).collect();

@@ -24,9 +24,7 @@ pub struct SetRegistry {
 }
 
 impl LogCommand for SetRegistry {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Registries)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Registries);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let verb = if self.registry.is_some() {

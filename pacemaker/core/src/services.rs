@@ -76,9 +76,7 @@ pub struct RecordServices {
 }
 
 impl LogCommand for RecordServices {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Services)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Services);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -23,9 +23,7 @@ pub struct SetHostname {
 }
 
 impl LogCommand for SetHostname {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ClusterHostnames)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ClusterHostnames);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("set the cluster's hostname to `{}`", self.hostname);
@@ -67,9 +65,7 @@ pub struct ForgetHostname {
 }
 
 impl LogCommand for ForgetHostname {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ClusterHostnames)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ClusterHostnames);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the cluster's former hostname `{}`", self.hostname);

@@ -34,9 +34,7 @@ pub struct DeleteApplication {
 }
 
 impl LogCommand for DeleteApplication {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let before = state.describe_current(self.application);
@@ -59,9 +57,7 @@ impl LogCommand for DeleteApplication {
 pub struct DeleteWithoutBackup(pub DeleteApplication);
 
 impl LogCommand for DeleteWithoutBackup {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::TemporaryBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut entry = self.0.audit(state)?;

@@ -81,9 +81,7 @@ impl LogCommand for AddDomain {
 }
 
 impl LogCommand for RemoveDomain {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Domains)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Domains);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

@@ -27,9 +27,7 @@ pub struct Expire {
 }
 
 impl LogCommand for Expire {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Expiry)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Expiry);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let is_announced = state.applications.get(&self.application)?.expires.is_some();

@@ -31,9 +31,7 @@ pub struct StartEmpty {
 }
 
 impl LogCommand for StartEmpty {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::LostData)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::LostData);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

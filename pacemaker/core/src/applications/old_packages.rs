@@ -35,9 +35,7 @@ pub struct DropVersions {
 }
 
 impl LogCommand for DropVersions {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::PackageCleanup)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::PackageCleanup);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
@@ -94,9 +92,7 @@ pub struct ForgetDeleted {
 }
 
 impl LogCommand for ForgetDeleted {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::DeletedApplications)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::DeletedApplications);
 
     fn audit(&self, _: &State) -> Option<AuditMessage> {
         let text = format!(

@@ -30,9 +30,7 @@ pub struct CommitPackage {
 }
 
 impl LogCommand for CommitPackage {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
@@ -85,9 +83,7 @@ pub struct ForgetPackages {
 }
 
 impl LogCommand for ForgetPackages {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -29,9 +29,7 @@ pub struct Restart {
 }
 
 impl LogCommand for Restart {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let before = state.describe_current(self.application);

@@ -41,9 +41,7 @@ impl State {
 }
 
 impl LogCommand for Scale {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application);

@@ -36,9 +36,7 @@ impl Rollback {
 }
 
 impl LogCommand for Rollback {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         if let Some(stop) = self.as_canary_stop(state) {
@@ -86,9 +84,7 @@ impl LogCommand for Rollback {
 pub struct StartVersion(pub VersionTarget);
 
 impl LogCommand for StartVersion {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
@@ -125,9 +121,7 @@ impl LogCommand for StartVersion {
 pub struct StopVersion(pub VersionTarget);
 
 impl LogCommand for StopVersion {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
@@ -152,9 +146,7 @@ impl LogCommand for StopVersion {
 pub struct PromoteVersion(pub VersionTarget);
 
 impl LogCommand for PromoteVersion {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let VersionTarget {
@@ -178,9 +170,7 @@ impl LogCommand for PromoteVersion {
 pub struct DeregisterVersion(pub VersionTarget);
 
 impl LogCommand for DeregisterVersion {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

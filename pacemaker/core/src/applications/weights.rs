@@ -35,9 +35,7 @@ pub struct WeighVersion {
 }
 
 impl LogCommand for WeighVersion {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Rules)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Rules);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!(
@@ -121,9 +119,7 @@ pub struct FailCanary {
 }
 
 impl LogCommand for FailCanary {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Rules)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Rules);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

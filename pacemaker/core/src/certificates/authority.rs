@@ -31,9 +31,7 @@ pub struct RecordAccount {
 }
 
 impl LogCommand for SetAuthority {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Certificates)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Certificates);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.authority {
@@ -76,9 +74,7 @@ impl LogCommand for SetAuthority {
 }
 
 impl LogCommand for RecordAccount {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Certificates)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Certificates);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

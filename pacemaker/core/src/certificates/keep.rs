@@ -63,9 +63,7 @@ pub struct RecordCertificateFailure {
 }
 
 impl LogCommand for KeepCertificate {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Certificates)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Certificates);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         // Certificates from the authority are renewed automatically, and have no author.
@@ -117,9 +115,7 @@ impl LogCommand for KeepCertificate {
 }
 
 impl LogCommand for RemoveCertificate {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Certificates)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Certificates);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(
@@ -149,9 +145,7 @@ impl LogCommand for RemoveCertificate {
 }
 
 impl LogCommand for RenewEarly {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::EarlyRenewals)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::EarlyRenewals);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -21,9 +21,7 @@ pub struct SetDnsZone {
 }
 
 impl LogCommand for SetDnsZone {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::DnsProviders)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::DnsProviders);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let name = &self.name;

@@ -35,9 +35,7 @@ pub struct RecordAddressChange {
 }
 
 impl LogCommand for RecordAddressChange {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::PublicAddresses)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::PublicAddresses);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let AddressChange {

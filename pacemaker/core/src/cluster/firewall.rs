@@ -25,9 +25,7 @@ pub struct ChangeNetwork {
 }
 
 impl LogCommand for ChangeNetwork {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Firewall)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Firewall);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let NetworkChange {

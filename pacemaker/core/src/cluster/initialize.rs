@@ -43,9 +43,7 @@ pub struct InitializeCluster {
 }
 
 impl LogCommand for InitializeCluster {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

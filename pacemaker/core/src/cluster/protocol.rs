@@ -19,9 +19,7 @@ pub struct AdoptProtocol {
 }
 
 impl LogCommand for AdoptProtocol {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -28,9 +28,7 @@ pub struct LimitWorkspace {
 }
 
 impl LogCommand for LimitWorkspace {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::WorkspaceLimits)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::WorkspaceLimits);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = state.workspace_scope(&self.workspace)?;

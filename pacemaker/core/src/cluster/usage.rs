@@ -43,9 +43,7 @@ pub struct RecordUsage {
 }
 
 impl LogCommand for RecordUsage {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Usage)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Usage);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

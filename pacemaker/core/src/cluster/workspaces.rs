@@ -27,9 +27,7 @@ pub struct CreateWorkspace {
 }
 
 impl LogCommand for CreateWorkspace {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(
@@ -71,9 +69,7 @@ pub struct DeleteWorkspace {
 }
 
 impl LogCommand for DeleteWorkspace {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(

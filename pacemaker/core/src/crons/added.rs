@@ -25,9 +25,7 @@ pub struct AddCron {
 }
 
 impl LogCommand for AddCron {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::AddedCrons)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::AddedCrons);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let spec = &self.spec;
@@ -102,9 +100,7 @@ pub struct RemoveCron {
 }
 
 impl LogCommand for RemoveCron {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::AddedCrons)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::AddedCrons);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("removed the cron `{}`", self.cron);

@@ -26,9 +26,7 @@ pub struct StartCronRun {
 }
 
 impl LogCommand for StartCronRun {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
@@ -95,9 +93,7 @@ pub struct SuspendCron {
 }
 
 impl LogCommand for SuspendCron {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
@@ -139,9 +135,7 @@ pub struct ResumeCron {
 }
 
 impl LogCommand for ResumeCron {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

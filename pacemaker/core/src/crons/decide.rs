@@ -35,9 +35,7 @@ pub struct DecideCrons {
 }
 
 impl LogCommand for DecideCrons {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

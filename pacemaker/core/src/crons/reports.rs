@@ -23,9 +23,7 @@ pub struct ReportCronRuns {
 }
 
 impl LogCommand for ReportCronRuns {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
@@ -95,9 +93,7 @@ pub struct AbandonCronRuns {
 }
 
 impl LogCommand for AbandonCronRuns {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -55,9 +55,7 @@ pub struct MoveFiles {
 }
 
 impl LogCommand for MoveFiles {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Backups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Backups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

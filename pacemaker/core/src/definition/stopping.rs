@@ -24,9 +24,7 @@ pub struct SetStopped {
 }
 
 impl LogCommand for SetStopped {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Definitions)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Definitions);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

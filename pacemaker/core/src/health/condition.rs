@@ -25,9 +25,7 @@ pub struct RecordTrouble {
 }
 
 impl LogCommand for RecordTrouble {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ReleaseComparison)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

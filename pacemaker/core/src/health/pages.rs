@@ -73,9 +73,7 @@ pub struct RecordPages {
 }
 
 impl LogCommand for RecordPages {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ReleaseComparison)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -31,9 +31,7 @@ pub struct FailRelease {
 }
 
 impl LogCommand for FailRelease {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ReleaseComparison)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

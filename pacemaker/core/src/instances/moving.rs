@@ -24,9 +24,7 @@ pub struct MoveInstance {
 }
 
 impl LogCommand for MoveInstance {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::MovingInstances)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::MovingInstances);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let instance = state.instances.get(&self.instance)?;

@@ -30,9 +30,7 @@ pub struct ChangeIsolation {
 }
 
 impl LogCommand for ChangeIsolation {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Isolation)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Isolation);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(match self.change {
@@ -123,9 +121,7 @@ pub struct ContinueIsolation {
 }
 
 impl LogCommand for ContinueIsolation {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Isolation)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Isolation);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;

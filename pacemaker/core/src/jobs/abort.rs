@@ -20,9 +20,7 @@ pub struct AbortJob {
 }
 
 impl LogCommand for AbortJob {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = state.job_scope(self.job).unwrap_or(Scope::Cluster);

@@ -50,9 +50,7 @@ pub struct StartRun {
 }
 
 impl LogCommand for StartRun {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::OneOffCommands)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::OneOffCommands);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let program = truncate(&self.program, NAME_MAX_CHARACTERS);

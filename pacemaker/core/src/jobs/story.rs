@@ -146,9 +146,7 @@ pub struct SetFindings {
 }
 
 impl LogCommand for SetFindings {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::JobFindings)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::JobFindings);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

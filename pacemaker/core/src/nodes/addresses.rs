@@ -23,9 +23,7 @@ pub struct SetPublicAddresses {
 }
 
 impl LogCommand for SetPublicAddresses {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::PublicAddresses)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::PublicAddresses);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let node = state.describe_node(self.node);

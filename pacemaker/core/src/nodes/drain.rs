@@ -25,9 +25,7 @@ pub struct DrainNode {
 }
 
 impl LogCommand for DrainNode {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(
@@ -50,9 +48,7 @@ pub struct UndrainNode {
 }
 
 impl LogCommand for UndrainNode {
-    fn needs(&self) -> Option<Feature> {
-        None
-    }
+    const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(

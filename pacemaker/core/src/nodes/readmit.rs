@@ -21,9 +21,7 @@ pub struct ReadmitNode {
 }
 
 impl LogCommand for ReadmitNode {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::LostData)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::LostData);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(

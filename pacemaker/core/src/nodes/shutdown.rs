@@ -21,9 +21,7 @@ pub struct DrainForShutdown {
 }
 
 impl LogCommand for DrainForShutdown {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ShutdownDrains)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ShutdownDrains);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let node = state.describe_node(self.node);

@@ -22,9 +22,7 @@ pub struct RecordInstallation {
 }
 
 impl LogCommand for RecordInstallation {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Software)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Software);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(

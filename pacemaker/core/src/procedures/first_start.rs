@@ -67,9 +67,7 @@ pub struct DueVisit {
 }
 
 impl LogCommand for ContinueFirstStart {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::FirstStarts)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::FirstStarts);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         match self.remedy.as_ref()? {

@@ -36,9 +36,7 @@ pub struct ContinueRebalancing {
 }
 
 impl LogCommand for Rebalance {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Rebalancing)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Rebalancing);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(
@@ -75,9 +73,7 @@ impl ContinueRebalancing {
 }
 
 impl LogCommand for ContinueRebalancing {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Rebalancing)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Rebalancing);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         self.command()?.audit(state)

@@ -36,9 +36,7 @@ pub struct RestoreData {
 }
 
 impl LogCommand for RestoreData {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::RestoreJobs)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::RestoreJobs);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let (service, source) = (&self.target.service, state.typed(self.source.application));

@@ -40,9 +40,7 @@ pub struct ReturnToPoint {
 }
 
 impl LogCommand for ReturnToPoint {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::WholePoints)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::WholePoints);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let scope = if self.keeps_data {

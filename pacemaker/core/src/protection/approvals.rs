@@ -80,9 +80,7 @@ impl LogCommand for AskApproval {
 }
 
 impl LogCommand for DecideApproval {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Protection);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut requests = state.approvals.requests.iter();
@@ -130,9 +128,7 @@ impl LogCommand for DecideApproval {
 }
 
 impl LogCommand for UseApproval {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Protection);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

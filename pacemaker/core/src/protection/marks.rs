@@ -35,9 +35,7 @@ pub struct MarkPoint {
 }
 
 impl LogCommand for MarkPoint {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Protection)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Protection);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

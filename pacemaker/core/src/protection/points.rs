@@ -31,9 +31,7 @@ pub struct MakePoint {
 }
 
 impl LogCommand for MakePoint {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::WholePoints)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::WholePoints);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -35,9 +35,7 @@ pub struct ChangeSettings {
 }
 
 impl LogCommand for ChangeSettings {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Settings)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Settings);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         AuditMessage::named(state, &self.workspace, &self.application, self.describe())

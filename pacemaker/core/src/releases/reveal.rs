@@ -25,9 +25,7 @@ pub struct RevealVariable {
 }
 
 impl LogCommand for RevealVariable {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::RevealedVariables)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::RevealedVariables);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("read the value of `{}`", self.name);

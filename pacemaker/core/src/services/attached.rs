@@ -111,9 +111,7 @@ pub struct AttachService {
 }
 
 impl LogCommand for AttachService {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Services)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Services);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.service {

@@ -105,9 +105,7 @@ impl DeleteService {
 }
 
 impl LogCommand for DeleteService {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Services)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Services);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

@@ -38,9 +38,7 @@ pub struct RenewServices {
 }
 
 impl LogCommand for RenewServices {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Services)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Services);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.rotate {

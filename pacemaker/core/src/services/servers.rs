@@ -218,9 +218,7 @@ impl Transition<'_> {
 }
 
 impl LogCommand for RemoveServer {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Services)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Services);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

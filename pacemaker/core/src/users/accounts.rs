@@ -42,9 +42,7 @@ pub struct InviteUser {
 }
 
 impl LogCommand for InviteUser {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let with_grant = self.grant.map_or_else(String::new, |grant| {
@@ -90,9 +88,7 @@ pub struct RemoveUser {
 }
 
 impl LogCommand for RemoveUser {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let user = state.people.persons.get(&self.person)?;
@@ -157,9 +153,7 @@ pub struct SetRole {
 }
 
 impl LogCommand for SetRole {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let users = &state.people;
@@ -245,9 +239,7 @@ pub struct SetProvider {
 }
 
 impl LogCommand for SetProvider {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let name = |provider: Option<&Provider>| {

@@ -220,9 +220,7 @@ pub struct LogOut {
 }
 
 impl LogCommand for LogOut {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -38,9 +38,7 @@ pub struct AddSshKey {
 }
 
 impl LogCommand for AddSshKey {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::SshKeys)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::SshKeys);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let (fingerprint, user) = (&self.fingerprint, &self.person);
@@ -93,9 +91,7 @@ pub struct RemoveSshKey {
 }
 
 impl LogCommand for RemoveSshKey {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::SshKeys)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::SshKeys);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut keys = state.people.ssh_keys.values();

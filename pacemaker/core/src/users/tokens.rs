@@ -53,9 +53,7 @@ pub struct CreateToken {
 }
 
 impl LogCommand for CreateToken {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::access(format!(
@@ -154,9 +152,7 @@ pub struct RevokeToken {
 }
 
 impl LogCommand for RevokeToken {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut tokens = state.tokens.values();
@@ -206,9 +202,7 @@ pub struct RecordTokenUse {
 }
 
 impl LogCommand for RecordTokenUse {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Users)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

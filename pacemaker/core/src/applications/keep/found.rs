@@ -29,9 +29,7 @@ pub struct KeepFoundData {
 }
 
 impl LogCommand for KeepFoundData {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::FoundData)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::FoundData);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -46,9 +46,7 @@ pub struct RecordRecovery {
 }
 
 impl LogCommand for OrderRecovery {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Archives)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Archives);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!(
@@ -103,9 +101,7 @@ impl LogCommand for OrderRecovery {
 }
 
 impl LogCommand for RecordRecovery {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Archives)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Archives);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

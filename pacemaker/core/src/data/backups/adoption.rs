@@ -24,9 +24,7 @@ pub struct AdoptBackup {
 }
 
 impl LogCommand for AdoptBackup {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::BucketObjects)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::BucketObjects);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

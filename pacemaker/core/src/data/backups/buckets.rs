@@ -108,9 +108,7 @@ impl LogCommand for KeepBackups {
 }
 
 impl LogCommand for RecordRemovedObjects {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::BucketObjects)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::BucketObjects);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

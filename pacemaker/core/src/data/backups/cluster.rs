@@ -85,9 +85,7 @@ impl LogCommand for OrderClusterBackup {
 pub struct EndClusterBackups {}
 
 impl LogCommand for EndClusterBackups {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ClusterBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ClusterBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(
@@ -109,9 +107,7 @@ pub struct AcceptRisk {
 }
 
 impl LogCommand for AcceptRisk {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::CompleteClusterBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::CompleteClusterBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.is_accepted {
@@ -216,9 +212,7 @@ impl LogCommand for RecordClusterBackup {
 pub struct RecordClusterDownload {}
 
 impl LogCommand for RecordClusterDownload {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ClusterBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ClusterBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::access("downloaded a backup of the cluster"))

@@ -28,9 +28,7 @@ use crate::transition::Transition;
 pub struct ExpireFinalBackups {}
 
 impl LogCommand for ExpireFinalBackups {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::TemporaryBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

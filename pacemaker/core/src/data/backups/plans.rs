@@ -33,9 +33,7 @@ pub struct PlanBackups {
 }
 
 impl LogCommand for PlanBackups {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Backups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Backups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

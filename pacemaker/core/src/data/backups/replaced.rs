@@ -30,9 +30,7 @@ pub struct DeleteBackup {
 }
 
 impl LogCommand for DeleteBackup {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ReplacedData)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ReplacedData);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

@@ -37,9 +37,7 @@ pub struct RestoreSet {
 }
 
 impl LogCommand for BackUpSet {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::DataJobs)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::DataJobs);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
@@ -95,9 +93,7 @@ impl LogCommand for BackUpSet {
 }
 
 impl LogCommand for RestoreSet {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::DataJobs)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::DataJobs);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(

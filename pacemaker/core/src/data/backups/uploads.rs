@@ -29,9 +29,7 @@ pub struct AddUpload {
 }
 
 impl LogCommand for AddUpload {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::TemporaryBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("uploaded a backup of `{}`", self.service);

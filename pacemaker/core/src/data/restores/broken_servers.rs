@@ -33,9 +33,7 @@ pub struct EmptyServer {
 }
 
 impl LogCommand for EmptyServer {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::IndependentRestores)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::IndependentRestores);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

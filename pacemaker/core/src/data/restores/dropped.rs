@@ -32,9 +32,7 @@ pub struct RecordDropped {
 }
 
 impl LogCommand for RecordDropped {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::IndependentRestores)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::IndependentRestores);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -29,9 +29,7 @@ pub struct CopyBackup {
 }
 
 impl LogCommand for CopyBackup {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::TemporaryBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!(

@@ -47,9 +47,7 @@ impl RecordLoaded {
 }
 
 impl LogCommand for RecordLoaded {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::DataJobs)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::DataJobs);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -21,9 +21,7 @@ pub struct RecordTransfer {
 }
 
 impl LogCommand for RecordTransfer {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Backups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Backups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let action = if self.is_import {

@@ -44,9 +44,7 @@ pub enum FileStandbyStep {
 }
 
 impl LogCommand for StepFileStandby {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::FileStandby)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::FileStandby);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let FileStandbyStep::Place(node) = self.step else {

@@ -87,9 +87,7 @@ pub enum ReplicationStep {
 }
 
 impl LogCommand for SetStandby {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::DatabaseStandby)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::DatabaseStandby);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.is_wanted { "added" } else { "removed" };

@@ -35,9 +35,7 @@ pub struct RecordOldDataDeleted {
 }
 
 impl LogCommand for DeleteOldData {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ServerUpgrades)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = format!("deleted the data of `{}` before its upgrade", self.service);
@@ -63,9 +61,7 @@ impl LogCommand for DeleteOldData {
 }
 
 impl LogCommand for RecordOldDataDeleted {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ServerUpgrades)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

@@ -29,9 +29,7 @@ pub struct RecordRecentBackup {
 }
 
 impl LogCommand for RecordRecentBackup {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::RecentClusterBackups)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::RecentClusterBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None

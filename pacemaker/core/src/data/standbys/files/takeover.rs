@@ -51,9 +51,7 @@ pub struct RecordRescue {
 }
 
 impl LogCommand for TakeOver {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::FileStandby)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::FileStandby);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
@@ -97,9 +95,7 @@ impl LogCommand for TakeOver {
 }
 
 impl LogCommand for RecordRescue {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::FileStandby)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::FileStandby);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let (user, service) = state.service_with_files(self.application)?;
