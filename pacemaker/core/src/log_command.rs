@@ -23,8 +23,10 @@ pub(crate) trait LogCommand {
         Self::NEEDS
     }
 
-    /// What it is about to do, in words and without secrets. None if users do not request it.
-    fn audit(&self, state: &State) -> Option<AuditMessage>;
+    /// What it is about to do, in words and without secrets. Every command that users request must implement this.
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;

@@ -30,7 +30,7 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::log_command::{AuditMessage, LogCommand};
+use crate::log_command::LogCommand;
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::releases::add_to;
@@ -77,10 +77,6 @@ pub struct RecordServices {
 
 impl LogCommand for RecordServices {
     const NEEDS: Option<Feature> = Some(Feature::Services);
-
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
-    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let record = change.state.jobs.get(&self.job);

@@ -8,12 +8,11 @@ use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::{AuditMessage, LogCommand};
+use crate::log_command::LogCommand;
 use crate::nodes::cannot_isolate;
 use crate::nodes::{JoinTokenRecord, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
-use crate::state::State;
 use crate::transition::Transition;
 
 /// Creates the cluster. It is always the first command, and a second one is refused.
@@ -44,10 +43,6 @@ pub struct InitializeCluster {
 
 impl LogCommand for InitializeCluster {
     const NEEDS: Option<Feature> = None;
-
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
-    }
 
     /// Creates the cluster, its first node, and a workspace called [`DEFAULT_WORKSPACE`].
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
