@@ -409,9 +409,7 @@ pub(crate) fn with_connection<T>(
 
 /// Runs a verb on one thread, which is enough to wait for the cluster.
 fn wait<T>(verb: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
+    host::single_threaded_runtime()
         .map_err(|error| CommandError::file("start the runtime", &error))?
         .block_on(verb)
 }

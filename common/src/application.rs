@@ -133,6 +133,16 @@ pub struct ShellScript {
     pub commands: Vec<String>,
 }
 
+impl ShellScript {
+    /// A script of one command.
+    #[must_use]
+    pub fn single(command: impl Into<String>) -> Self {
+        Self {
+            commands: vec![command.into()],
+        }
+    }
+}
+
 /// A runtime plugin, the version asked for, and its parameters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RuntimeSpec {

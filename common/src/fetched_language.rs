@@ -106,9 +106,7 @@ impl VersionSpec {
         if let Some(runtime) = prepare.runtime.as_mut().filter(is_match) {
             FETCHED.clone_into(&mut runtime.version);
         }
-        let script = |command: String| ShellScript {
-            commands: vec![command],
-        };
+        let script = |command: String| ShellScript::single(command);
         let name = language.name;
         prepare
             .scripts

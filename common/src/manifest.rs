@@ -103,6 +103,18 @@ pub struct Notice {
     pub message: String,
 }
 
+impl Notice {
+    /// A notice that belongs to no particular line.
+    #[must_use]
+    pub fn general(path: &str, message: String) -> Self {
+        Self {
+            line: 1,
+            path: path.to_owned(),
+            message,
+        }
+    }
+}
+
 /// Reads and checks a manifest.
 ///
 /// # Errors

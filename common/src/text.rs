@@ -4,6 +4,8 @@
 //! or CR. All of these are supported. Text in an older code page is refused with the line concerned, because a wrong
 //! guess would deploy wrong characters.
 
+use std::borrow::Borrow;
+
 use std::str::from_utf8;
 
 /// The bytes are not text. Includes the position to correct.
@@ -107,6 +109,16 @@ pub fn typed(word: &str) -> String {
         word.to_owned()
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+/// Joins `items` with `separator`, or returns `fallback` if there are none.
+#[must_use]
+pub fn join_or<T: Borrow<str>>(items: &[T], separator: &str, fallback: &str) -> String {
+    if items.is_empty() {
+        fallback.to_owned()
+    } else {
+        items.join(separator)
     }
 }
 

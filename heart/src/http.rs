@@ -129,13 +129,7 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
 }
 
 fn problem(status: StatusCode, code: &str, title: &str, detail: &str) -> Response {
-    let problem = Problem {
-        status: status.as_u16(),
-        code: code.to_owned(),
-        title: title.to_owned(),
-        detail: detail.to_owned(),
-        faults: Vec::new(),
-    };
+    let problem = Problem::new(status.as_u16(), code, title, detail);
     let headers = [(header::CONTENT_TYPE, PROBLEM_CONTENT_TYPE)];
     (status, headers, Json(problem)).into_response()
 }

@@ -82,7 +82,6 @@ pub enum Error {
         /// The path.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// The configuration requires isolation, but this node does not support it.

@@ -28,7 +28,6 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// The client for the other pacemakers could not be created.

@@ -56,9 +56,7 @@ pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
 /// If one of them cannot be asked to stop.
 pub fn stop_all(heart: &Path) -> Result<usize, Error> {
     let running = running(heart);
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
+    host::single_threaded_runtime()
         .map_err(|error| Error::new("start the runtime", error))?
         .block_on(stop(&running))?;
     heart::mesh::stop(heart).map_err(|error| Error::new("stop the tunnel", error))?;

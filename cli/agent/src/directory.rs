@@ -1,6 +1,6 @@
 //! A locked directory that belongs to one process, and the small JSON files in it.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -44,11 +44,8 @@ impl LockedDirectory {
         if !is_ours(&path) && !is_empty(&path) {
             return Err(Error::new(operation, Reason::ForeignDirectory));
         }
-        let mut lock = OpenOptions::new()
+        let mut lock = host::write_in_place()
             .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
             .mode(0o600)
             .open(path.join("lock"))
             .map_err(wrap)?;

@@ -312,13 +312,7 @@ fn not_found(path: &str) -> Response {
 }
 
 fn problem(status: StatusCode, code: &str, title: &str, detail: String) -> Response {
-    let body = Problem {
-        status: status.as_u16(),
-        code: code.to_owned(),
-        title: title.to_owned(),
-        detail,
-        faults: Vec::new(),
-    };
+    let body = Problem::new(status.as_u16(), code, title, detail);
     let mut response = (status, Json(body)).into_response();
     response.headers_mut().insert(
         header::CONTENT_TYPE,

@@ -5,6 +5,7 @@ use common::api::offers::{CHECK, LIST, Offer, OfferView, PUT, REMOVE};
 use common::id::{PluginName, WorkspaceStub};
 use common::manifest::service::{FILESYSTEM, PROGRAM};
 use common::secret::Secret;
+use common::text::join_or;
 
 use super::login::Secrets;
 use crate::connection::Connection;
@@ -152,10 +153,7 @@ fn describe(offers: &[OfferView]) -> String {
     }
     let rows = offers.iter().map(|offer| {
         let workspaces: Vec<&str> = offer.workspaces.iter().map(|stub| stub.as_str()).collect();
-        let workspaces = match workspaces.is_empty() {
-            true => "all".to_owned(),
-            false => workspaces.join(", "),
-        };
+        let workspaces = join_or(&workspaces, ", ", "all");
         vec![
             offer.name.to_string(),
             offer.plugin.to_string(),

@@ -8,6 +8,7 @@ mod role;
 use clap::Subcommand;
 use common::api::sessions::{WHOAMI, WhoamiView};
 use common::api::users::{GROUPS, GroupView, LIST, LoginKind, RoleView, UserView};
+use common::text::join_or;
 use common::time::Timestamp;
 use common::user::UserName;
 
@@ -105,10 +106,7 @@ fn describe(user: &UserView) -> String {
     let time = |time: Option<Timestamp>| time.map_or_else(|| "never".to_owned(), ago);
     let by = user.created_by.as_ref();
     let by = by.map_or_else(String::new, |by| format!(" by `{by}`"));
-    let list = |names: &[String]| match names.is_empty() {
-        true => "none".to_owned(),
-        false => names.join(", "),
-    };
+    let list = |names: &[String]| join_or(names, ", ", "none");
     format!(
         "{}\n{}known since {}{by}\nlogs in with {}, last {}; logged in on {} machines\ngroups: {}\ntokens: {}\n",
         user.name,
@@ -143,10 +141,7 @@ fn role_label(role: &RoleView) -> String {
 
 fn describe_roles(roles: &[RoleView]) -> String {
     let all: Vec<String> = roles.iter().map(role_label).collect();
-    match all.is_empty() {
-        true => "-".to_owned(),
-        false => all.join(", "),
-    }
+    join_or(&all, ", ", "-")
 }
 
 fn login_method(user: &UserView) -> String {

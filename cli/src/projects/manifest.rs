@@ -154,13 +154,9 @@ pub(crate) fn detect(
             faults,
         )
     })?;
-    checked
-        .notices
-        .extend(detected.notices().into_iter().map(|message| Notice {
-            line: 1,
-            path: String::new(),
-            message,
-        }));
+    for message in detected.notices() {
+        checked.notices.push(Notice::general("", message));
+    }
     Ok(Manifest {
         path: directory.to_owned(),
         text: detected.manifest,
@@ -183,11 +179,7 @@ pub(crate) fn find(
         (true, true) => {
             let message =
                 format!("{OTHER_FILE} in the same directory is ignored; remove one of them");
-            let notice = Notice {
-                line: 1,
-                path: String::new(),
-                message,
-            };
+            let notice = Notice::general("", message);
             Ok(Some((default, Some(notice))))
         }
         (false, false) => {

@@ -49,6 +49,14 @@ pub fn create_private(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
+/// The options to open a file for writing: a missing file is created, and an existing file keeps its content.
+#[must_use]
+pub fn write_in_place() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(false);
+    options
+}
+
 /// Creates a directory that only its owner may enter, and those above it. Their names are on the disk when this returns.
 ///
 /// # Errors

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
@@ -75,6 +76,14 @@ pub fn next_aligned_tick(period: Duration) -> Instant {
     let (origin, now) = (*ORIGIN, Instant::now());
     let since_last = now.duration_since(origin).as_nanos() % period.as_nanos();
     now + period - Duration::from_nanos(u64::try_from(since_last).unwrap_or(0))
+}
+
+/// Builds a runtime with IO and timers that runs its tasks on the calling thread.
+///
+/// # Errors
+/// When the system lacks the resources for it.
+pub fn single_threaded_runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ pub enum PackError {
         /// Its path.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// Could not write the package's file.
@@ -23,7 +22,6 @@ pub enum PackError {
         /// The package's file.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// A `.pmignore` has an invalid line.

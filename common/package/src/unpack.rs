@@ -139,7 +139,6 @@ pub enum UnpackError {
         /// What is wrong.
         reason: &'static str,
         /// The error of the decompressor or reader.
-        #[source]
         source: Option<io::Error>,
     },
     /// The disk, its inodes or the quota are used up.
@@ -154,7 +153,6 @@ pub enum UnpackError {
         /// The file that was being written.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
 }

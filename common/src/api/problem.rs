@@ -24,6 +24,18 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// A problem that is not about the faults of a manifest.
+    #[must_use]
+    pub fn new(status: u16, code: &str, title: &str, detail: impl Into<String>) -> Self {
+        Self {
+            status,
+            code: code.to_owned(),
+            title: title.to_owned(),
+            detail: detail.into(),
+            faults: Vec::new(),
+        }
+    }
+
     /// The text to show to a user: the detail, or the title if there is none.
     #[must_use]
     pub fn message(&self) -> &str {

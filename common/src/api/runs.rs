@@ -141,3 +141,14 @@ pub struct RunEnd {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
+
+impl RunEnd {
+    /// An end without an exit code, with the reason.
+    #[must_use]
+    pub fn failed(message: impl Into<String>) -> Self {
+        Self {
+            code: None,
+            message: Some(message.into()),
+        }
+    }
+}

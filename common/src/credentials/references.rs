@@ -12,6 +12,7 @@ use crate::assignment::ServiceCredentials;
 use crate::id::InstanceTypeName;
 use crate::secret::texts_to_mask;
 use crate::settings::VALUE_MAX_BYTES;
+use crate::text::join_or;
 
 const OPENING: &str = "${{";
 
@@ -65,11 +66,7 @@ pub fn describe_unknown(value: &str, services: &ServiceCredentials) -> Option<St
         };
         let Some(credentials) = services.get(service) else {
             let names: Vec<&str> = services.keys().map(String::as_str).collect();
-            let names = if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names.join(", ")
-            };
+            let names = join_or(&names, ", ", "none");
             return Some(format!(
                 "the unknown service `{service}` (known services: {names})"
             ));

@@ -153,7 +153,7 @@ impl Checker<'_> {
 
     /// A misspelled key is reported once, not also as missing.
     fn require(&mut self, located: &LocatedValue<'_>, table: &'static Table, suggested: &[&str]) {
-        for key in table.keys.iter().filter(|key| key.required) {
+        for key in table.keys().filter(|key| key.required) {
             let is_present = |name| located.node.entry(name).is_some() || suggested.contains(&name);
             if !is_present(key.name) && !key.unless.is_some_and(is_present) {
                 let unless = key
@@ -252,7 +252,7 @@ impl Checker<'_> {
             return;
         }
         let path = located.path.key("parameters");
-        for key in table.keys.iter().filter(|key| key.required) {
+        for key in table.keys().filter(|key| key.required) {
             let message = format!(
                 "`parameters` is missing, and the plugin needs `{}` in it",
                 key.name

@@ -84,20 +84,16 @@ pub(super) const STANDALONE_WAIT: Key = Key::optional(
     Shape::Text(&rule::UP_TO_AN_HOUR),
 );
 
-static PROGRAM: Table = Table {
-    keys: &[COMMAND, START_TIMEOUT, STANDALONE_WAIT],
-};
+static PROGRAM: Table = Table(&[COMMAND, START_TIMEOUT, STANDALONE_WAIT]);
 
-static FILES: Table = Table { keys: &[ROOT] };
+static FILES: Table = Table(&[ROOT]);
 
-static FILES_OR_PROGRAM: Table = Table {
-    keys: &[
-        ROOT.unless(LAUNCH_COMMAND),
-        Key::optional(COMMAND.name, COMMAND.summary, COMMAND.shape),
-        START_TIMEOUT,
-        STANDALONE_WAIT,
-    ],
-};
+static FILES_OR_PROGRAM: Table = Table(&[
+    ROOT.unless(LAUNCH_COMMAND),
+    Key::optional(COMMAND.name, COMMAND.summary, COMMAND.shape),
+    START_TIMEOUT,
+    STANDALONE_WAIT,
+]);
 
 /// The names of all runtimes, without those of 2013.
 pub fn names() -> impl Iterator<Item = &'static str> {

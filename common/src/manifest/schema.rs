@@ -24,8 +24,7 @@ pub fn schema() -> Value {
 
 fn table(table: &Table) -> Map<String, Value> {
     let properties: Map<String, Value> = table
-        .keys
-        .iter()
+        .keys()
         .map(|key| (key.name.to_owned(), property(key)))
         .collect();
     let mut schema = Map::new();
@@ -33,7 +32,7 @@ fn table(table: &Table) -> Map<String, Value> {
     schema.insert("additionalProperties".to_owned(), json!(false));
     schema.insert("required".to_owned(), required(table));
     schema.insert("properties".to_owned(), Value::Object(properties));
-    let mut keys = table.keys.iter();
+    let mut keys = table.keys();
     if let Some((key, other)) = keys.find_map(|key| Some((key.name, key.unless?))) {
         let either = json!([{"required": [key]}, {"required": [other]}]);
         schema.insert("anyOf".to_owned(), either);
@@ -43,8 +42,7 @@ fn table(table: &Table) -> Map<String, Value> {
 
 fn required(table: &Table) -> Value {
     table
-        .keys
-        .iter()
+        .keys()
         .filter(|key| key.required && key.unless.is_none())
         .map(|key| json!(key.name))
         .collect()
@@ -152,7 +150,7 @@ fn plugin(plugin: &Plugin) -> Map<String, Value> {
 }
 
 fn case(name: &str, parameters: &Table) -> Value {
-    let needs_parameters = parameters.keys.iter().any(|key| key.required);
+    let needs_parameters = parameters.keys().any(|key| key.required);
     json!({
         "if": {"properties": {"plugin": {"const": name}}, "required": ["plugin"]},
         "then": {

@@ -184,7 +184,7 @@ pub(super) const SERVICES: &[KnownPlugin] = &[
         name: PARAMETERS,
         parameters: Parameters::Free,
     },
-    KnownPlugin::new(FILESYSTEM, &Table { keys: &[] }),
+    KnownPlugin::new(FILESYSTEM, &Table(&[])),
 ];
 
 /// The credentials of a directory service.

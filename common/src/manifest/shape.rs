@@ -9,20 +9,22 @@ use super::rule::Rule;
 
 /// A mapping with known keys.
 #[derive(Debug)]
-pub(super) struct Table {
-    /// The keys, in the order in which messages and the schema list them.
-    pub(super) keys: &'static [Key],
-}
+pub(super) struct Table(pub(super) &'static [Key]);
 
 impl Table {
+    /// The keys, in the order in which messages and the schema list them.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &'static Key> + use<> {
+        self.0.iter()
+    }
+
     /// The description of the key `name`.
     pub(super) fn key(&self, name: &str) -> Option<&'static Key> {
-        self.keys.iter().find(|key| key.name == name)
+        self.keys().find(|key| key.name == name)
     }
 
     /// The names of all keys.
     pub(super) fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
-        self.keys.iter().map(|key| key.name)
+        self.keys().map(|key| key.name)
     }
 }
 

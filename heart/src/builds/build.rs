@@ -512,9 +512,7 @@ fn with_run(
             )
         })?,
     };
-    scripts.push(ShellScript {
-        commands: vec![EXECUTE.to_owned()],
-    });
+    scripts.push(ShellScript::single(EXECUTE));
     Ok((scripts, words))
 }
 

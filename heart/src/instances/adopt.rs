@@ -41,7 +41,6 @@ pub enum Error {
         /// The path.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// Could not end a process that belongs to no instance.
@@ -50,7 +49,6 @@ pub enum Error {
         /// Its run directory.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
 }

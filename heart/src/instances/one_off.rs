@@ -87,10 +87,7 @@ pub(crate) fn begin(
             tracing::warn!(%error, "could not make room for a one-off command");
         }
         let end = run_command(&task, run, input, &sender, &cancelled).await;
-        let end = end.unwrap_or_else(|failure| RunEnd {
-            code: None,
-            message: Some(failure.message),
-        });
+        let end = end.unwrap_or_else(|failure| RunEnd::failed(failure.message));
         let directory = task.directories.instance(id);
         let remove = move || {
             super::keep::save_replaced(&directory)?;
@@ -250,14 +247,8 @@ fn end_of(run_directory: &std::path::Path) -> RunEnd {
             code: u8::try_from(signal.saturating_add(128)).ok(),
             message: None,
         },
-        Some(Ending::LaunchFailed { message }) => RunEnd {
-            code: None,
-            message: Some(message),
-        },
-        None => RunEnd {
-            code: None,
-            message: Some("it was killed, together with its supervisor".to_owned()),
-        },
+        Some(Ending::LaunchFailed { message }) => RunEnd::failed(message),
+        None => RunEnd::failed("it was killed, together with its supervisor"),
     }
 }
 

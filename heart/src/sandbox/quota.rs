@@ -120,11 +120,8 @@ fn attributes_of(directory: &File) -> io::Result<Attributes> {
 /// Projects with files are skipped, because earlier versions derived numbers from inodes. So the counter need not be
 /// flushed either.
 fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
-    let counter = File::options()
+    let counter = host::write_in_place()
         .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
         .open(heart.join(COUNTER))?;
     // Shims start at the same time.
     flock(&counter, FlockOperation::LockExclusive)?;

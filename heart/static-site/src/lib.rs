@@ -126,7 +126,6 @@ pub enum Error {
         /// The directory.
         root: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// Could not read a file with the site's rules.
@@ -141,7 +140,6 @@ pub enum Error {
         /// The port.
         port: u16,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// Could not set up the asynchronous runtime or its signals.
@@ -218,10 +216,7 @@ fn log(line: &str) {
 /// # Errors
 /// If the directory cannot be opened, or another process listens on the port.
 pub fn run(site: &Site, port: u16) -> Result<(), Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(Error::Runtime)?;
+    let runtime = host::single_threaded_runtime().map_err(Error::Runtime)?;
     runtime.block_on(async {
         // Before listening, so that the process can be stopped as soon as it listens.
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::Runtime)?;

@@ -1,5 +1,6 @@
 //! Decodes and checks the path of a request.
 
+use common::text::join_or;
 use common::url_path::{decode, encode};
 
 /// The only name with a leading dot that is served: RFC 8615 reserves it for public files.
@@ -40,11 +41,7 @@ impl RequestPath {
 
     /// The names joined, relative to the root.
     pub(super) fn relative(&self) -> String {
-        if self.names.is_empty() {
-            ".".to_owned()
-        } else {
-            self.names.join("/")
-        }
+        join_or(&self.names, "/", ".")
     }
 
     /// The URL path of this directory for a `Location` header.

@@ -15,7 +15,6 @@ pub enum Error {
         /// The invalid endpoint or setting.
         endpoint: String,
         /// The cause.
-        #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// No pacemaker could be reached.
@@ -26,7 +25,6 @@ pub enum Error {
         /// What the request was for.
         action: &'static str,
         /// The cause.
-        #[source]
         source: reqwest::Error,
     },
     /// The pacemaker refused the request.
@@ -43,7 +41,6 @@ pub enum Error {
         /// What the request was for.
         action: &'static str,
         /// The cause.
-        #[source]
         source: reqwest::Error,
     },
     /// A file could not be read for its upload.
@@ -52,7 +49,6 @@ pub enum Error {
         /// The file.
         path: std::path::PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// An upload was interrupted too often.

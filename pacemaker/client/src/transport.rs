@@ -396,25 +396,26 @@ pub(crate) async fn accept(action: &'static str, response: Response) -> Result<R
         return Ok(response);
     }
     if response.headers().contains_key(ROUTER_ERROR) {
-        let problem = Box::new(Problem {
-            status: status.as_u16(),
-            code: ROUTER_ANSWERED.to_owned(),
-            title: "This address belongs to a router, not to the API.".to_owned(),
-            detail: String::new(),
-            faults: Vec::new(),
-        });
+        let problem = Box::new(Problem::new(
+            status.as_u16(),
+            ROUTER_ANSWERED,
+            "This address belongs to a router, not to the API.",
+            String::new(),
+        ));
         return Err(Error::Refused { action, problem });
     }
     let text = response
         .text()
         .await
         .map_err(|source| Error::Answer { action, source })?;
-    let problem = serde_json::from_str::<Problem>(&text).unwrap_or_else(|_| Problem {
-        status: status.as_u16(),
-        code: "unexpected_answer".to_owned(),
-        title: format!("The server answered with status {status}."),
-        detail: text.chars().take(ERROR_TEXT_MAX_CHARACTERS).collect(),
-        faults: Vec::new(),
+    let problem = serde_json::from_str::<Problem>(&text).unwrap_or_else(|_| {
+        let excerpt: String = text.chars().take(ERROR_TEXT_MAX_CHARACTERS).collect();
+        Problem::new(
+            status.as_u16(),
+            "unexpected_answer",
+            &format!("The server answered with status {status}."),
+            excerpt,
+        )
     });
     Err(Error::Refused {
         action,

@@ -86,13 +86,7 @@ impl Refusal {
     /// An error of the console itself.
     pub(crate) fn new(status: StatusCode, title: &str, detail: impl Into<String>) -> Self {
         Self(
-            Problem {
-                status: status.as_u16(),
-                code: "console".to_owned(),
-                title: title.to_owned(),
-                detail: detail.into(),
-                faults: Vec::new(),
-            },
+            Problem::new(status.as_u16(), "console", title, detail),
             None,
         )
     }

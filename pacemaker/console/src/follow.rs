@@ -50,27 +50,22 @@ impl Resume {
 
 /// Selects log lines of an application.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
 pub(crate) struct Filter {
     /// An instance; empty for all.
-    #[serde(default)]
     pub(crate) instance: String,
     /// An instance type; empty for all.
-    #[serde(default, rename = "type")]
+    #[serde(rename = "type")]
     pub(crate) instance_type: String,
     /// Text that lines must contain, ignoring case.
-    #[serde(default)]
     pub(crate) q: String,
     /// `requests` for the routers' logs; empty for the output of instances.
-    #[serde(default)]
     pub(crate) show: String,
     /// The time at which the lines end; empty to follow new ones.
-    #[serde(default)]
     pub(crate) until: String,
     /// The time of a linked line, to show the lines around it.
-    #[serde(default)]
     pub(crate) at: String,
     /// The ID of a request, to show the lines around it.
-    #[serde(default)]
     pub(crate) request: String,
 }
 

@@ -27,6 +27,7 @@ use common::id::{
 use common::job::{JobKind, StepName};
 use common::manifest::service::serverless;
 use common::protocol::Feature;
+use common::text::join_or;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -274,10 +275,7 @@ pub(crate) fn check_service(
         .iter()
         .map(|spec| spec.name.as_str())
         .collect();
-    let available = match known.is_empty() {
-        true => "none".to_owned(),
-        false => known.join(", "),
-    };
+    let available = join_or(&known, ", ", "none");
     let reason = format!(
         "`{}` has no service `{service}`; it has {available}",
         application.name

@@ -45,7 +45,6 @@ pub enum IdentityError {
         /// The file.
         path: PathBuf,
         /// Why.
-        #[source]
         source: serde_json::Error,
     },
     /// It belongs to another member.
@@ -73,7 +72,6 @@ pub enum IdentityError {
         /// The directory.
         path: PathBuf,
         /// Why.
-        #[source]
         source: io::Error,
     },
 }

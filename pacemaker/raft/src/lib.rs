@@ -102,7 +102,6 @@ pub enum OpenError {
         /// Their directory.
         path: PathBuf,
         /// Why.
-        #[source]
         source: io::Error,
     },
     /// The log begins after the newest valid snapshot.

@@ -49,7 +49,6 @@ pub enum AuthorityError {
         /// The file, or its directory.
         path: PathBuf,
         /// Why.
-        #[source]
         source: io::Error,
     },
     /// Its files are damaged, or do not belong together.

@@ -42,9 +42,7 @@ pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &Head
     });
     for (is_too_new, scripts) in instances.chain(builds) {
         if is_too_new {
-            *scripts = vec![ShellScript {
-                commands: vec![REFUSAL.to_owned()],
-            }];
+            *scripts = vec![ShellScript::single(REFUSAL)];
         }
     }
 }

@@ -36,13 +36,7 @@ impl Failure {
         detail: impl Into<String>,
     ) -> Self {
         Self {
-            problem: Box::new(Problem {
-                status: status.as_u16(),
-                code: code.to_owned(),
-                title: title.to_owned(),
-                detail: detail.into(),
-                faults: Vec::new(),
-            }),
+            problem: Box::new(Problem::new(status.as_u16(), code, title, detail)),
             headers: HeaderMap::new(),
             other: None,
         }

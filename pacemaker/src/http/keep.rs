@@ -195,11 +195,7 @@ pub(crate) async fn hidden_files(api: &Api, id: ApplicationId) -> Option<String>
 }
 
 fn notice(message: String) -> Notice {
-    Notice {
-        line: 1,
-        path: keep::KEY.to_owned(),
-        message,
-    }
+    Notice::general(keep::KEY, message)
 }
 
 /// Asks a node; none if it does not answer, is too old, or has no heart.

@@ -315,8 +315,5 @@ pub(crate) fn append_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
 pub(crate) const LOST: &str = "the node that ran it stopped answering";
 
 fn lost() -> TaskEvent {
-    TaskEvent::End(RunEnd {
-        code: None,
-        message: Some(LOST.to_owned()),
-    })
+    TaskEvent::End(RunEnd::failed(LOST))
 }

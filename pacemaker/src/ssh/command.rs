@@ -86,15 +86,9 @@ impl SessionCommand {
                 Ok(task) => match closed.run_until_cancelled(copy(task, &output, kind)).await {
                     Some(end) => end?,
                     // The client has left, or the heart has.
-                    None => RunEnd {
-                        code: None,
-                        message: Some("the connection to the node was lost".to_owned()),
-                    },
+                    None => RunEnd::failed("the connection to the node was lost"),
                 },
-                Err(reason) => RunEnd {
-                    code: None,
-                    message: Some(reason),
-                },
+                Err(reason) => RunEnd::failed(reason),
             };
             finish(&output, kind, end).await
         };

@@ -142,15 +142,12 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
                 "could not forward an API request: no pacemaker responds"
             );
             let status = StatusCode::SERVICE_UNAVAILABLE;
-            let problem = Problem {
-                status: status.as_u16(),
-                code: "no_pacemaker".to_owned(),
-                title: "No pacemaker answers.".to_owned(),
-                detail:
-                    "Applications keep running, but changes are not possible now. Try again soon."
-                        .to_owned(),
-                faults: Vec::new(),
-            };
+            let problem = Problem::new(
+                status.as_u16(),
+                "no_pacemaker",
+                "No pacemaker answers.",
+                "Applications keep running, but changes are not possible now. Try again soon.",
+            );
             let headers = [
                 (CONTENT_TYPE, HeaderValue::from_static(PROBLEM_CONTENT_TYPE)),
                 (RETRY_AFTER, HeaderValue::from(1)),

@@ -67,12 +67,7 @@ async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
 }
 
 fn write_and_flush(path: &Path) -> io::Result<()> {
-    let mut options = fs::File::options();
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(path)?;
+    let mut file = host::write_in_place().open(path)?;
     file.write_all(b"written by `pm cluster status`\n")?;
     file.sync_data()
 }

@@ -7,7 +7,7 @@
 //! Nothing is synced, so a power cut may lose about the last half minute. Readers skip a record that it has damaged,
 //! and the next write replaces it.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -78,11 +78,7 @@ impl Minutes {
                 valid_length(&fs::read(&path).or_else(empty_if_missing)?)
             }
         };
-        let mut file = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(&path)?;
+        let mut file = host::write_in_place().open(&path)?;
         // Remove a damaged record first.
         file.set_len(end)?;
         file.seek(SeekFrom::Start(end))?;

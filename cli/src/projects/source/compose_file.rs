@@ -53,9 +53,7 @@ impl Source {
             }
             Ok(bytes)
         };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
+        let runtime = host::single_threaded_runtime();
         let runtime = runtime.map_err(|error| CommandError::file(&action, &error))?;
         // Callers may be in another runtime.
         let downloaded =

@@ -16,7 +16,6 @@ pub enum TlsError {
         /// The file.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// The PEM contains no certificate.
@@ -46,7 +45,6 @@ pub enum TlsError {
         /// The server's address.
         endpoint: String,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// The server belongs to another cluster, or intercepts the connection.

@@ -26,26 +26,24 @@ pub(super) static TEMPLATES: Pairs = Pairs {
 
 pub(super) static DOWNLOADS: List = List::new(Shape::Map(&DOWNLOAD), 0..=DOWNLOADS_MAX);
 
-static DOWNLOAD: Table = Table {
-    keys: &[
-        Key::required("url", "The address of the file.", Shape::Text(&URL)),
-        Key::required(
-            "sha256",
-            "Its checksum. The build fails if the file has another.",
-            Shape::Text(&CHECKSUM),
-        ),
-        Key::required(
-            "to",
-            "Its path in the package. If that ends with a slash, a tar archive is unpacked there.",
-            Shape::Text(&PATH),
-        ),
-        Key::optional(
-            "architecture",
-            "Only nodes with this processor download it.",
-            Shape::Text(&ARCHITECTURE),
-        ),
-    ],
-};
+static DOWNLOAD: Table = Table(&[
+    Key::required("url", "The address of the file.", Shape::Text(&URL)),
+    Key::required(
+        "sha256",
+        "Its checksum. The build fails if the file has another.",
+        Shape::Text(&CHECKSUM),
+    ),
+    Key::required(
+        "to",
+        "Its path in the package. If that ends with a slash, a tar archive is unpacked there.",
+        Shape::Text(&PATH),
+    ),
+    Key::optional(
+        "architecture",
+        "Only nodes with this processor download it.",
+        Shape::Text(&ARCHITECTURE),
+    ),
+]);
 
 static URL: Rule = Rule {
     expected: "an address that begins with https:// or http://",

@@ -15,167 +15,161 @@ const ALIASES_MAX: usize = 16;
 /// The most applications in `allow_from`: more than a small company has.
 const CALLERS_MAX: usize = 256;
 
-pub(in super::super) static PARAMETERS: Table = Table {
-    keys: &[
-        Key::required(
-            "image",
-            "The image to pull, such as ghcr.io/acme/shop:v2.",
-            Shape::Text(&REFERENCE),
-        )
-        .unless("build"),
-        Key::optional(
-            "image_template",
-            "The image with ${NAME} for settings. A deployment or a change of these settings replaces `image` with it.",
-            Shape::Text(&rule::VARIABLE),
-        ),
-        Key::optional(
-            "build",
-            "The Dockerfile to build instead.",
-            Shape::Map(&BUILD),
-        ),
-        Key::optional(
-            LAUNCH_COMMAND,
-            "Replaces the image's command, which follows its entrypoint.",
-            Shape::Text(&rule::LAUNCH_COMMAND),
-        ),
-        Key::optional(
-            "entrypoint",
-            "Replaces the image's entrypoint and its command; \"\" for none.",
-            Shape::Text(&COMMAND_OR_NONE),
-        ),
-        Key::optional(
-            "user",
-            "Replaces the image's user: USER or USER:GROUP.",
-            Shape::Text(&USER),
-        ),
-        Key::optional(
-            "directory",
-            "Replaces the image's working directory.",
-            Shape::Text(&DIRECTORY),
-        ),
-        Key::optional(
-            "volumes",
-            "Directories that persist, in addition to the image's: /path, or NAME:/path to share one.",
-            Shape::List(&VOLUMES),
-        ),
-        Key::optional(
-            "ephemeral",
-            "Volumes of the image that need not persist.",
-            Shape::List(&PATHS),
-        ),
-        Key::optional(
-            "files",
-            "Files and directories of the source to copy into the image: PATH:/path.",
-            Shape::List(&FILES),
-        ),
-        Key::optional(
-            "healthcheck",
-            "Replaces the image's health check.",
-            Shape::Map(&HEALTHCHECK),
-        ),
-        Key::optional(
-            "init",
-            "True to run the program as a child of the platform's process 1.",
-            Shape::Boolean,
-        ),
-        Key::optional(
-            "interpolate",
-            "True if ${NAME} and ${NAME:-default} in `env` refer to settings.",
-            Shape::Boolean,
-        ),
-        Key::optional(
-            "environment",
-            "Its only variables. Here and in its commands, ${NAME} refers to a variable of the application.",
-            Shape::Pairs(&ENVIRONMENT),
-        ),
-        Key::optional(
-            "inherit",
-            "True if it gets the application's variables in addition to `environment`.",
-            Shape::Boolean,
-        ),
-        Key::optional(
-            "contents",
-            "The texts of files, by their paths in the image. ${NAME} refers to a variable of the application.",
-            Shape::Pairs(&CONTENTS),
-        ),
-        Key::optional(
-            "read_only",
-            "The paths under `volumes`, `files` and `contents` that it cannot change.",
-            Shape::List(&PATHS),
-        ),
-        Key::optional(
-            "restart",
-            "The exits after which it starts again; always by default.",
-            Shape::Word(&["always", "on-failure", "never"]),
-        ),
-        Key::optional(
-            "ready",
-            "The point at which a standalone type counts as started; after `standalone_wait` by default.",
-            Shape::Word(&["started", "healthy", "completed"]),
-        ),
-        Key::optional(
-            "auto_update",
-            "True to deploy a newer image with the same tag automatically.",
-            Shape::Boolean,
-        ),
-        Key::optional(
-            "start_timeout",
-            "How long the image may take until it is ready; 3 minutes by default.",
-            Shape::Text(&rule::UP_TO_AN_HOUR),
-        ),
-        STANDALONE_WAIT,
-    ],
-};
+pub(in super::super) static PARAMETERS: Table = Table(&[
+    Key::required(
+        "image",
+        "The image to pull, such as ghcr.io/acme/shop:v2.",
+        Shape::Text(&REFERENCE),
+    )
+    .unless("build"),
+    Key::optional(
+        "image_template",
+        "The image with ${NAME} for settings. A deployment or a change of these settings replaces `image` with it.",
+        Shape::Text(&rule::VARIABLE),
+    ),
+    Key::optional(
+        "build",
+        "The Dockerfile to build instead.",
+        Shape::Map(&BUILD),
+    ),
+    Key::optional(
+        LAUNCH_COMMAND,
+        "Replaces the image's command, which follows its entrypoint.",
+        Shape::Text(&rule::LAUNCH_COMMAND),
+    ),
+    Key::optional(
+        "entrypoint",
+        "Replaces the image's entrypoint and its command; \"\" for none.",
+        Shape::Text(&COMMAND_OR_NONE),
+    ),
+    Key::optional(
+        "user",
+        "Replaces the image's user: USER or USER:GROUP.",
+        Shape::Text(&USER),
+    ),
+    Key::optional(
+        "directory",
+        "Replaces the image's working directory.",
+        Shape::Text(&DIRECTORY),
+    ),
+    Key::optional(
+        "volumes",
+        "Directories that persist, in addition to the image's: /path, or NAME:/path to share one.",
+        Shape::List(&VOLUMES),
+    ),
+    Key::optional(
+        "ephemeral",
+        "Volumes of the image that need not persist.",
+        Shape::List(&PATHS),
+    ),
+    Key::optional(
+        "files",
+        "Files and directories of the source to copy into the image: PATH:/path.",
+        Shape::List(&FILES),
+    ),
+    Key::optional(
+        "healthcheck",
+        "Replaces the image's health check.",
+        Shape::Map(&HEALTHCHECK),
+    ),
+    Key::optional(
+        "init",
+        "True to run the program as a child of the platform's process 1.",
+        Shape::Boolean,
+    ),
+    Key::optional(
+        "interpolate",
+        "True if ${NAME} and ${NAME:-default} in `env` refer to settings.",
+        Shape::Boolean,
+    ),
+    Key::optional(
+        "environment",
+        "Its only variables. Here and in its commands, ${NAME} refers to a variable of the application.",
+        Shape::Pairs(&ENVIRONMENT),
+    ),
+    Key::optional(
+        "inherit",
+        "True if it gets the application's variables in addition to `environment`.",
+        Shape::Boolean,
+    ),
+    Key::optional(
+        "contents",
+        "The texts of files, by their paths in the image. ${NAME} refers to a variable of the application.",
+        Shape::Pairs(&CONTENTS),
+    ),
+    Key::optional(
+        "read_only",
+        "The paths under `volumes`, `files` and `contents` that it cannot change.",
+        Shape::List(&PATHS),
+    ),
+    Key::optional(
+        "restart",
+        "The exits after which it starts again; always by default.",
+        Shape::Word(&["always", "on-failure", "never"]),
+    ),
+    Key::optional(
+        "ready",
+        "The point at which a standalone type counts as started; after `standalone_wait` by default.",
+        Shape::Word(&["started", "healthy", "completed"]),
+    ),
+    Key::optional(
+        "auto_update",
+        "True to deploy a newer image with the same tag automatically.",
+        Shape::Boolean,
+    ),
+    Key::optional(
+        "start_timeout",
+        "How long the image may take until it is ready; 3 minutes by default.",
+        Shape::Text(&rule::UP_TO_AN_HOUR),
+    ),
+    STANDALONE_WAIT,
+]);
 
-static BUILD: Table = Table {
-    keys: &[
-        Key::optional(
-            "context",
-            "The directory to build; the source by default.",
-            Shape::Text(&rule::DOCUMENT_ROOT),
-        ),
-        Key::optional(
-            "dockerfile",
-            "The file, relative to that directory; Dockerfile by default.",
-            Shape::Text(&rule::DOCUMENT_ROOT),
-        ),
-        Key::optional(
-            "target",
-            "The stage to build; the last by default.",
-            Shape::Text(&rule::SERVICE_NAME),
-        ),
-        Key::optional(
-            "args",
-            "The build arguments. Settings with the same names override them.",
-            Shape::Variables,
-        ),
-    ],
-};
+static BUILD: Table = Table(&[
+    Key::optional(
+        "context",
+        "The directory to build; the source by default.",
+        Shape::Text(&rule::DOCUMENT_ROOT),
+    ),
+    Key::optional(
+        "dockerfile",
+        "The file, relative to that directory; Dockerfile by default.",
+        Shape::Text(&rule::DOCUMENT_ROOT),
+    ),
+    Key::optional(
+        "target",
+        "The stage to build; the last by default.",
+        Shape::Text(&rule::SERVICE_NAME),
+    ),
+    Key::optional(
+        "args",
+        "The build arguments. Settings with the same names override them.",
+        Shape::Variables,
+    ),
+]);
 
-static HEALTHCHECK: Table = Table {
-    keys: &[
-        Key::required(
-            "command",
-            "The command that succeeds in a healthy instance; \"\" for none.",
-            Shape::Text(&COMMAND_OR_NONE),
-        ),
-        Key::optional(
-            "interval",
-            "The time between two checks; 30s by default.",
-            Shape::Text(&rule::UP_TO_A_DAY),
-        ),
-        Key::optional(
-            "timeout",
-            "How long a check may take; 30s by default.",
-            Shape::Text(&rule::UP_TO_A_DAY),
-        ),
-        Key::optional(
-            "retries",
-            "How many checks must fail in a row; 3 by default.",
-            Shape::Whole(1..=1000),
-        ),
-    ],
-};
+static HEALTHCHECK: Table = Table(&[
+    Key::required(
+        "command",
+        "The command that succeeds in a healthy instance; \"\" for none.",
+        Shape::Text(&COMMAND_OR_NONE),
+    ),
+    Key::optional(
+        "interval",
+        "The time between two checks; 30s by default.",
+        Shape::Text(&rule::UP_TO_A_DAY),
+    ),
+    Key::optional(
+        "timeout",
+        "How long a check may take; 30s by default.",
+        Shape::Text(&rule::UP_TO_A_DAY),
+    ),
+    Key::optional(
+        "retries",
+        "How many checks must fail in a row; 3 by default.",
+        Shape::Whole(1..=1000),
+    ),
+]);
 
 static ENVIRONMENT: Pairs = Pairs {
     name: |name| {

@@ -87,107 +87,91 @@ pub(in super::super) static SERVICE: Plugin = Plugin {
     others: UnknownPlugins::Kept,
 };
 
-static RUNTIME_TABLE: Table = Table {
-    keys: &[PLUGIN, VERSION, PARAMETERS, NAME],
-};
+static RUNTIME_TABLE: Table = Table(&[PLUGIN, VERSION, PARAMETERS, NAME]);
 
-static PREPARE_RUNTIME_TABLE: Table = Table {
-    keys: &[
-        PLUGIN,
-        VERSION,
-        PARAMETERS
-            .without_effect("only this runtime's environment is used, and it takes no parameters"),
-        NAME,
-    ],
-};
+static PREPARE_RUNTIME_TABLE: Table = Table(&[
+    PLUGIN,
+    VERSION,
+    PARAMETERS
+        .without_effect("only this runtime's environment is used, and it takes no parameters"),
+    NAME,
+]);
 
-static SCRIPT_TABLE: Table = Table {
-    keys: &[PLUGIN, PARAMETERS, NAME],
-};
+static SCRIPT_TABLE: Table = Table(&[PLUGIN, PARAMETERS, NAME]);
 
-static SERVICE_TABLE: Table = Table {
-    keys: &[
-        Key::required(
-            "name",
-            "The name of the service, unique in the manifest; its key in PM_SERVICES.",
-            Shape::Text(&rule::SERVICE_NAME),
-        ),
-        PLUGIN,
-        PARAMETERS,
-        Key::optional(
-            "env",
-            "Environment variables made from its credentials, such as DATABASE_URL: \"{url}\".",
-            Shape::Variables,
-        ),
-        Key::optional(
-            "extensions",
-            "Extensions of PostgreSQL that the cluster creates in the database.",
-            Shape::List(&EXTENSION_NAMES),
-        ),
-        Key::optional(
-            "version",
-            "The major version of PostgreSQL for a new managed server; the current one by default.",
-            Shape::Whole(*POSTGRES_VERSIONS.start() as u64..=*POSTGRES_VERSIONS.end() as u64),
-        ),
-        Key::optional(
-            "standby",
-            "Keep a copy of a managed database or a directory on another machine, which can take over if the first one dies.",
-            Shape::Boolean,
-        ),
-    ],
-};
+static SERVICE_TABLE: Table = Table(&[
+    Key::required(
+        "name",
+        "The name of the service, unique in the manifest; its key in PM_SERVICES.",
+        Shape::Text(&rule::SERVICE_NAME),
+    ),
+    PLUGIN,
+    PARAMETERS,
+    Key::optional(
+        "env",
+        "Environment variables made from its credentials, such as DATABASE_URL: \"{url}\".",
+        Shape::Variables,
+    ),
+    Key::optional(
+        "extensions",
+        "Extensions of PostgreSQL that the cluster creates in the database.",
+        Shape::List(&EXTENSION_NAMES),
+    ),
+    Key::optional(
+        "version",
+        "The major version of PostgreSQL for a new managed server; the current one by default.",
+        Shape::Whole(*POSTGRES_VERSIONS.start() as u64..=*POSTGRES_VERSIONS.end() as u64),
+    ),
+    Key::optional(
+        "standby",
+        "Keep a copy of a managed database or a directory on another machine, which can take over if the first one dies.",
+        Shape::Boolean,
+    ),
+]);
 
 static EXTENSION_NAMES: List = List::new(Shape::Word(EXTENSIONS), 0..=EXTENSIONS.len());
 
-static SCRIPT_PARAMETERS: Table = Table {
-    keys: &[Key::required(
-        "commands",
-        "The lines of one bash script that stops at the first failure.",
-        Shape::List(&COMMANDS),
-    )],
-};
+static SCRIPT_PARAMETERS: Table = Table(&[Key::required(
+    "commands",
+    "The lines of one bash script that stops at the first failure.",
+    Shape::List(&COMMANDS),
+)]);
 
-static PACKAGES_PARAMETERS: Table = Table {
-    keys: &[
-        Key::required(
-            "virtualenv_name",
-            "The directory of the virtual environment, such as `venv`.",
-            Shape::Text(&rule::DOCUMENT_ROOT),
-        ),
-        Key::optional(
-            "requirements_name",
-            "The file that lists the packages; requirements.txt by default.",
-            Shape::Text(&rule::DOCUMENT_ROOT),
-        ),
-    ],
-};
+static PACKAGES_PARAMETERS: Table = Table(&[
+    Key::required(
+        "virtualenv_name",
+        "The directory of the virtual environment, such as `venv`.",
+        Shape::Text(&rule::DOCUMENT_ROOT),
+    ),
+    Key::optional(
+        "requirements_name",
+        "The file that lists the packages; requirements.txt by default.",
+        Shape::Text(&rule::DOCUMENT_ROOT),
+    ),
+]);
 
-static DIRECTORIES_PARAMETERS: Table = Table {
-    keys: &[Key::required(
-        "directories",
-        "Directories of the application that are stored in its directory service.",
-        Shape::List(&DIRECTORIES),
-    )],
-};
+static DIRECTORIES_PARAMETERS: Table = Table(&[Key::required(
+    "directories",
+    "Directories of the application that are stored in its directory service.",
+    Shape::List(&DIRECTORIES),
+)]);
 
 static DIRECTORIES: List = List::new(Shape::Text(&rule::DOCUMENT_ROOT), 1..=COMMANDS.max);
 
-static PLACEMENT_PARAMETERS: Table = Table {
-    keys: &[
-        Key::optional(
-            "tags",
-            "Tags that a node must have, with the same values.",
-            Shape::Free,
-        ),
-        Key::optional(
-            "zone",
-            "The zone that instances must run in.",
-            Shape::Text(&rule::ZONE),
-        ),
-        Key::optional(
-            "spread",
-            "What to spread instances over first; node by default.",
-            Shape::Word(&["node", "zone"]),
-        ),
-    ],
-};
+static PLACEMENT_PARAMETERS: Table = Table(&[
+    Key::optional(
+        "tags",
+        "Tags that a node must have, with the same values.",
+        Shape::Free,
+    ),
+    Key::optional(
+        "zone",
+        "The zone that instances must run in.",
+        Shape::Text(&rule::ZONE),
+    ),
+    Key::optional(
+        "spread",
+        "What to spread instances over first; node by default.",
+        Shape::Word(&["node", "zone"]),
+    ),
+]);

@@ -21,30 +21,28 @@ pub(super) const QUEUE_MAX: u64 = 1000;
 
 pub(super) static ROUTES: List = List::new(Shape::Map(&ROUTE), 0..=ROUTES_MAX);
 
-static ROUTE: Table = Table {
-    keys: &[
-        Key::required(
-            "path",
-            "The beginning of a URL's path, such as /api.",
-            Shape::Text(&PREFIX),
-        ),
-        Key::required(
-            "to",
-            "The instance type that gets the requests.",
-            Shape::Text(&rule::INSTANCE_TYPE_NAME),
-        ),
-        Key::optional(
-            "application",
-            "The application of that type, if it is another one of the workspace.",
-            Shape::Text(&rule::APPLICATION_NAME),
-        ),
-        Key::optional(
-            "strip",
-            "True if that type gets the path without this beginning.",
-            Shape::Boolean,
-        ),
-    ],
-};
+static ROUTE: Table = Table(&[
+    Key::required(
+        "path",
+        "The beginning of a URL's path, such as /api.",
+        Shape::Text(&PREFIX),
+    ),
+    Key::required(
+        "to",
+        "The instance type that gets the requests.",
+        Shape::Text(&rule::INSTANCE_TYPE_NAME),
+    ),
+    Key::optional(
+        "application",
+        "The application of that type, if it is another one of the workspace.",
+        Shape::Text(&rule::APPLICATION_NAME),
+    ),
+    Key::optional(
+        "strip",
+        "True if that type gets the path without this beginning.",
+        Shape::Boolean,
+    ),
+]);
 
 static PREFIX: Rule = Rule {
     expected: "the beginning of a URL's path without wildcards, such as /api",
@@ -86,20 +84,18 @@ static REDIRECT_LINES: Rule = Rule {
     pattern: None,
 };
 
-pub(super) static ACCESS: Table = Table {
-    keys: &[
-        Key::optional(
-            "networks",
-            "The addresses that may connect.",
-            Shape::OneOrList(&NETWORKS),
-        ),
-        Key::optional(
-            "login",
-            "`people`: visitors sign in as users who have a role for the application.",
-            Shape::Word(&["people"]),
-        ),
-    ],
-};
+pub(super) static ACCESS: Table = Table(&[
+    Key::optional(
+        "networks",
+        "The addresses that may connect.",
+        Shape::OneOrList(&NETWORKS),
+    ),
+    Key::optional(
+        "login",
+        "`people`: visitors sign in as users who have a role for the application.",
+        Shape::Word(&["people"]),
+    ),
+]);
 
 static NETWORKS: List = List::new(Shape::Text(&NETWORK), 1..=NETWORKS_MAX);
 

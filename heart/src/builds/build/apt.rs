@@ -70,9 +70,7 @@ impl Shared {
             ..ImageRoot::default()
         });
         let scripts = Scripts {
-            scripts: &[ShellScript {
-                commands: vec![include_str!("apt.sh").to_owned()],
-            }],
+            scripts: &[ShellScript::single(include_str!("apt.sh"))],
             arguments: assigned.apt.clone(),
             directory: "/".into(),
             environment: for_own_script(&assigned.subject, "/usr/sbin:/usr/bin"),

@@ -268,9 +268,7 @@ impl ToolChoice<'_> {
     /// Adds lines to the log of the build.
     async fn print(&self, lines: Vec<String>) -> Result<(), Failure> {
         let (heart, directory) = (self.script.heart, self.script.directory);
-        let commands = ShellScript {
-            commands: vec![r#"printf '%s\n' "$@""#.to_owned()],
-        };
+        let commands = ShellScript::single(r#"printf '%s\n' "$@""#);
         let scripts = Scripts {
             arguments: lines,
             ..self.script.scripts(&commands, None).await?

@@ -177,9 +177,7 @@ impl KeepSetup<'_> {
         ]
         .map(str::to_owned);
         let scripts = Scripts {
-            scripts: &[ShellScript {
-                commands: vec![EXECUTE.to_owned()],
-            }],
+            scripts: &[ShellScript::single(EXECUTE)],
             arguments: first.into_iter().chain(to_arguments(paths)).collect(),
             instance: self.instance,
             run_directory: self.directory.keep_run(),

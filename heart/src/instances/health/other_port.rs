@@ -70,9 +70,7 @@ async fn serves_http_beside(shim: &ProcessIdentity, port: u16) -> bool {
         if fs::read_link(&network)? != fs::read_link("/proc/self/ns/net")? {
             setns(File::open(network)?, CloneFlags::CLONE_NEWNET)?;
         }
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = host::single_threaded_runtime()?;
         Ok(runtime.block_on(serves_http(port)))
     };
     // If the probe fails, the start check continues until its timeout.

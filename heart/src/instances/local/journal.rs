@@ -42,7 +42,6 @@ pub enum Error {
         /// The path.
         path: PathBuf,
         /// The cause.
-        #[source]
         source: Box<redb::Error>,
     },
     /// Could not start the thread that writes.

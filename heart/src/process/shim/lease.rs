@@ -18,7 +18,7 @@
 //!
 //! The file is never flushed to disk: nothing runs after a power cut, and a record of another boot is not a lease.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -65,13 +65,7 @@ impl LeaseFile {
     /// # Errors
     /// If it cannot be created, written or read.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(path)?;
+        let file = host::write_in_place().read(true).mode(0o600).open(path)?;
         let boot = boot_bytes()?;
         let until = read(&file, &boot)?;
         let mut opened = Self {

@@ -61,7 +61,6 @@ pub enum SpawnError {
         /// The program.
         program: PathBuf,
         /// The cause.
-        #[source]
         source: io::Error,
     },
     /// Could not communicate with the shim server. Call [`super::cancel`], because the request may have arrived.

@@ -80,11 +80,7 @@ fn unpack(data: &Path) -> io::Result<()> {
             continue;
         }
         check_space(data)?;
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)?;
+        let mut file = host::write_in_place().open(path)?;
         file.set_len(part.size)?;
         file.seek(SeekFrom::Start(part.offset))?;
         if io::copy(&mut archive.by_ref().take(part.length), &mut file)? < part.length {

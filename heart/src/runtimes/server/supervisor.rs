@@ -48,9 +48,7 @@ pub(super) fn run(settings: ServerSettings) -> io::Result<()> {
         create_data(&member.settings)?;
         host::remove_if_present(&permission)?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = host::single_threaded_runtime()?;
     let outcome = runtime.block_on(supervise(&member));
     // A thread may be waiting for a disk that hangs.
     runtime.shutdown_background();

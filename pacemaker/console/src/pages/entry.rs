@@ -36,11 +36,10 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// The page to return to after signing in.
 #[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 pub(super) struct ReturnQuery {
-    #[serde(default)]
     pub(super) next: String,
     /// Not empty if a form was rejected because the visitor was signed out.
-    #[serde(default)]
     undone: String,
 }
 

@@ -53,14 +53,11 @@ struct ApprovalQuery {
 
 /// The provider's answer.
 #[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 struct CallbackQuery {
-    #[serde(default)]
     code: Option<String>,
-    #[serde(default)]
     state: String,
-    #[serde(default)]
     error: Option<String>,
-    #[serde(default)]
     error_description: Option<String>,
 }
 

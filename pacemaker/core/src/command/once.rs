@@ -45,7 +45,7 @@ impl LogCommand for Once {
         Feature::newest([feature, story, command.needs()])
     }
 
-    /// Refuses a key within a key. [`State::apply`] applies the command of the outer one.
+    /// Refuses a key within a key. `State::apply` applies the command of the outer one.
     fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         Err(RejectionCode::Invalid.with("a command can have only one idempotency key"))
     }

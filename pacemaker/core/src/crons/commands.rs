@@ -3,6 +3,7 @@
 use common::application::{CronKey, Overlap};
 use common::id::{ApplicationId, RunId};
 use common::protocol::Feature;
+use common::text::join_or;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{CRON_LIVE_MAX, CRON_LIVE_PER_CRON};
@@ -178,11 +179,7 @@ fn unknown(application: &Application, cron: &CronKey) -> Rejection {
         .map(|(key, _)| format!("`{key}`"))
         .take(NAMES_SHOWN)
         .collect();
-    let known = if known.is_empty() {
-        "none".to_owned()
-    } else {
-        known.join(", ")
-    };
+    let known = join_or(&known, ", ", "none");
     RejectionCode::CronNotFound.with(format!(
         "the current release of `{}` has no cron `{cron}`; it has {known}",
         application.name

@@ -118,11 +118,10 @@ impl State {
                     .saturating_add(one.rules.tcp.drain(..).count())
             })
             .sum();
-        (dropped > 0 && found.policy.forbids_domains).then(|| Notice {
-            line: 1,
-            path: HOSTNAMES_KEY.to_owned(),
-            message: format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out"),
-        })
+        (dropped > 0 && found.policy.forbids_domains).then(|| {
+        let message = format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out");
+        Notice::general(HOSTNAMES_KEY, message)
+    })
     }
 }
 

@@ -4,6 +4,7 @@ use common::api::definitions::Stopped;
 use common::assignment::PackageReference;
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::protocol::Feature;
+use common::text::join_or;
 
 use crate::applications::domains::check_domain;
 use crate::limits::{DELETED_DEFINITIONS_MAX, REPLACED_DATA_KEPT};
@@ -44,11 +45,7 @@ impl State {
         let all = self.deleted.iter().filter(|one| one.workspace == id);
         let Some(deleted) = all.clone().rfind(|one| one.name.is_same(name.as_str())) else {
             let names: Vec<&str> = all.map(|one| one.name.as_str()).collect();
-            let names = if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names.join(", ")
-            };
+            let names = join_or(&names, ", ", "none");
             return Err(RejectionCode::ApplicationNotFound.with(format!(
                 "`{name}` was not deleted in the last week; deleted applications in `{workspace}`: {names}"
             )));

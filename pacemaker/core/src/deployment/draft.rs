@@ -73,11 +73,7 @@ impl<'a> Draft<'a> {
 
     /// Adds a notice about a decision. `topic` takes the place of a path in the manifest.
     pub(super) fn notice(&mut self, topic: &str, message: String) {
-        self.notices.push(Notice {
-            line: 1,
-            path: topic.to_owned(),
-            message,
-        });
+        self.notices.push(Notice::general(topic, message));
     }
 
     /// The application's name as an argument of `pm`.

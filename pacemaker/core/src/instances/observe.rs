@@ -251,10 +251,7 @@ impl Transition<'_> {
     fn free_port(&mut self, node: NodeId, owner: InstanceId, port: u16) {
         let others: Vec<InstanceId> = self
             .state
-            .nodes
-            .get(&node)
-            .into_iter()
-            .flat_map(|node| &node.instances)
+            .placed_on(node)
             .filter(|id| **id != owner)
             .filter(|id| {
                 self.state

@@ -191,10 +191,7 @@ impl Transition<'_> {
 
     pub(crate) fn applications_on(&self, node: NodeId) -> BTreeSet<ApplicationId> {
         self.state
-            .nodes
-            .get(&node)
-            .into_iter()
-            .flat_map(|node| &node.instances)
+            .placed_on(node)
             .filter_map(|instance| self.state.instances.get(instance))
             .map(|instance| instance.application)
             .collect()

@@ -84,12 +84,7 @@ impl State {
             let state = instance.seen.state;
             matches!(state, InstanceState::Running | InstanceState::Stopping)
         };
-        let placed = self
-            .nodes
-            .get(&id)
-            .into_iter()
-            .flat_map(|node| &node.instances);
-        placed
+        self.placed_on(id)
             .filter_map(|instance| self.instances.get(instance))
             .filter(runs)
             .filter(can_move)

@@ -133,6 +133,14 @@ impl SilenceTracker {
     }
 }
 
+impl State {
+    /// The instances that are placed on a node. An unknown node has none.
+    pub(crate) fn placed_on(&self, node: NodeId) -> impl Iterator<Item = &InstanceId> {
+        let record = self.nodes.get(&node);
+        record.into_iter().flat_map(|record| &record.instances)
+    }
+}
+
 impl Transition<'_> {
     /// Marks a role as silent. The instances of a silent heart are lost.
     pub(crate) fn mark_silent(
@@ -176,13 +184,7 @@ impl Transition<'_> {
     }
 
     pub(crate) fn instances_on(&self, node: NodeId) -> Vec<InstanceId> {
-        self.state
-            .nodes
-            .get(&node)
-            .into_iter()
-            .flat_map(|node| &node.instances)
-            .copied()
-            .collect()
+        self.state.placed_on(node).copied().collect()
     }
 }
 

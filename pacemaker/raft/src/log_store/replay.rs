@@ -30,7 +30,6 @@ pub(crate) enum OpenError {
         /// Its directory.
         path: PathBuf,
         /// What was found.
-        #[source]
         source: io::Error,
     },
     /// It is intact, but has records that this version of `pm` does not know.
@@ -39,7 +38,6 @@ pub(crate) enum OpenError {
         /// Its directory.
         path: PathBuf,
         /// The part that this version does not know.
-        #[source]
         source: io::Error,
     },
     /// Another version of `pm` wrote it.
@@ -56,7 +54,6 @@ pub(crate) enum OpenError {
         /// Its directory.
         path: PathBuf,
         /// Why.
-        #[source]
         source: io::Error,
     },
 }

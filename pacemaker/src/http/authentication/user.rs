@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use common::id::TokenId;
 use common::rights::UserRole;
 use common::secret::Secret;
+use common::text::join_or;
 use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_core::State;
@@ -74,10 +75,7 @@ impl User {
             format!("the role `{}`{scope}", grant.role)
         });
         let roles: Vec<String> = roles.collect();
-        let roles = match roles.is_empty() {
-            true => "no role".to_owned(),
-            false => roles.join(" and "),
-        };
+        let roles = join_or(&roles, " and ", "no role");
         let name = &self.holder.name;
         let subject = match &self.holder.user {
             Some(_) if self.holder.is_login => format!("`{name}` has {roles}"),

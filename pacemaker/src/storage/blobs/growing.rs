@@ -4,7 +4,7 @@
 //! disk: after a power cut, the writer is told the remaining length, and continues from there.
 
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -208,11 +208,7 @@ impl Store {
         if used > self.kind.total_max || disk_space::check(&self.directory, "log", bytes).is_err() {
             return Err(AppendError::Full);
         }
-        let mut file = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(self.path(number))?;
+        let mut file = host::write_in_place().open(self.path(number))?;
         file.set_len(offset)?;
         file.seek(io::SeekFrom::Start(offset))?;
         if let Err(error) = file.write_all(chunk) {

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use common::text::join_or;
 use pacemaker::{ApplicationOutcome, OpenedBackup};
 use serde_json::json;
 
@@ -45,7 +46,7 @@ pub(crate) async fn run(source: &Path, copy: Option<&Path>, output: Output) -> C
             local(at),
             ago(at),
             table(&["APPLICATION", "PART", "FROM", "DATA OF"], applications.iter().flat_map(rows)),
-            if problems.is_empty() { "Everything was read, and can be restored.".to_owned() } else { problems.join("\n") }
+            join_or(&problems, "\n", "Everything was read, and can be restored.")
         )
     })?;
     problems

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use common::manifest::tree::{Entry, Node};
+use common::text::join_or;
 
 use super::scope::Scope;
 use crate::plan::draft::label;
@@ -62,11 +63,7 @@ pub(super) fn relative(path: &str) -> Option<String> {
         }
     }
     let is_inside = !path.starts_with(['/', '~']) && !path.contains(':');
-    let path = if names.is_empty() {
-        ".".to_owned()
-    } else {
-        names.join("/")
-    };
+    let path = join_or(&names, "/", ".");
     is_inside.then_some(path)
 }
 

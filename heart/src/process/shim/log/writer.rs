@@ -4,7 +4,7 @@
 //! If the disk is full or blocked, this blocks too: it reads nothing from the pipe that it cannot write. So the
 //! application waits in its write, and no output is lost.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
@@ -217,10 +217,6 @@ impl Writer {
 
 fn open_segment(segment: &Segment) -> io::Result<(File, TimeWriter)> {
     // Not in append mode, because `splice` refuses such files.
-    let file = OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&segment.path)?;
+    let file = host::write_in_place().open(&segment.path)?;
     Ok((file, TimeWriter::open(segment)?))
 }

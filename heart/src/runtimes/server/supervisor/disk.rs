@@ -1,6 +1,5 @@
 //! Watches the disk of a server that has a partner. PostgreSQL answers probes even if it cannot write.
 
-use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -54,11 +53,7 @@ fn check(data: &Path) -> io::Result<()> {
         return Err(io::Error::other("its disk is full"));
     }
     let write = || {
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(data.join("disk-check"))?;
+        let mut file = host::write_in_place().open(data.join("disk-check"))?;
         file.write_all(b"\n")?;
         file.sync_data()
     };
