@@ -32,24 +32,23 @@ pub use demand::{SLEEP_MIN, ScaleSpec, renewal};
 pub const HOME: &str = "/app";
 
 /// A version of an application as its manifest describes it, with defaults filled in.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VersionSpec {
     /// The name of the application.
     pub application: ApplicationName,
     /// The directory in which processes see the package; [`HOME`] by default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
     /// The paths of the package that persist across versions. None is below another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<KeptPath>,
     /// The limits for its logs, if the manifest sets them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logs: Option<LogRetention>,
     /// How to build the package from the source. Without this, the source is the package.
     #[serde(default)]
+    #[serialize_always]
     pub prepare: Option<PrepareSpec>,
     /// Commands that run before a release becomes current, such as migrations.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<ReleaseSpec>,
     /// The instance types, in the order of the manifest. Their names are unique.
     pub instance_types: Vec<InstanceTypeSpec>,
@@ -66,7 +65,6 @@ pub struct VersionSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
     /// The recipe that it was installed from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recipe: Option<RecipeVersion>,
 }
 
@@ -181,6 +179,7 @@ pub enum Program {
 }
 
 /// A set of identical processes of a version, such as a web server or a worker.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceTypeSpec {
     /// The name, unique within the version.
@@ -188,16 +187,12 @@ pub struct InstanceTypeSpec {
     /// How many instances the manifest asks for.
     pub quantity: u32,
     /// How the number of instances follows the load.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<ScaleSpec>,
     /// The time without requests after which an instance stops until the next one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep: Option<Span>,
     /// The directory of the package in which its program, crons and one-off commands start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
     /// Set for a type that serves the `static` files of another, instead of running its program.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub static_files: Option<StaticFiles>,
     /// How to run an instance.
     pub runtime: RuntimeSpec,
@@ -225,13 +220,13 @@ pub struct InstanceTypeSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
     /// Set if kept paths do not make it exclusive.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overlap: Option<overlap::Overlap>,
     /// `application.env`, overridden by the type's own `env`.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// The health probes. Without them, an instance is healthy when it listens on its port.
     #[serde(default)]
+    #[serialize_always]
     pub health: Option<HealthSpec>,
     /// How to stop an instance.
     #[serde(default)]

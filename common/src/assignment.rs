@@ -106,6 +106,7 @@ pub fn service_of_directory(name: &str) -> &str {
 }
 
 /// An instance that a node should have.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AssignedInstance {
     /// The ID of the instance.
@@ -124,13 +125,11 @@ pub struct AssignedInstance {
     /// after a crash.
     pub startup: Vec<ShellScript>,
     /// The directory of the package in which its process starts, if not at the top.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
     /// The directories to serve instead of running the program, by the beginning of a URL's path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub static_files: BTreeMap<String, String>,
     /// The time without requests after which the heart stops it, until a router asks for it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sleep: Option<Span>,
     /// The application's variables, overridden by those of the type, and then by settings.
     pub env: BTreeMap<String, String>,
@@ -149,7 +148,6 @@ pub struct AssignedInstance {
     pub exclusive: bool,
     /// The directory in which it sees its package in its sandbox (`heart::sandbox`). None for a version that was
     /// deployed before there were sandboxes, and still runs without one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
     /// The directories of its services (`paasmaker.service.filesystem`), named as in [`directory_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -158,21 +156,19 @@ pub struct AssignedInstance {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_directories: Vec<SharedDirectory>,
     /// The paths of its package that persist across versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<AssignedKeep>,
     /// The resources that it may use.
     #[serde(default, skip_serializing_if = "Limits::is_empty")]
     pub limits: Limits,
     /// Its own network, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<AssignedNetwork>,
     /// True if its system calls are filtered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub filters_calls: bool,
     /// The limits for its application's logs, if they are not the default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logs: Option<LogRetention>,
     /// The health probes, in addition to listening on the port.
+    #[serialize_always]
     pub health: Option<HealthSpec>,
     /// How to stop it.
     pub stop: StopSpec,
@@ -181,11 +177,9 @@ pub struct AssignedInstance {
     /// How long a standalone process must run until it is considered started.
     pub standalone_wait: Span,
     /// `PM_CRON_KEY`, the key that signs the requests of crons; only for versions with crons.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron_key: Option<Secret>,
     /// The `Host` header of the start check, the same as that of crons. None for a standalone type, or if the
     /// pacemaker does not send it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
 }
 
@@ -271,6 +265,7 @@ pub const IMAGES_MAX_BYTES: u64 = 16 << 30;
 pub const PACKAGE_MAX_BYTES: u64 = IMAGES_MAX_BYTES + (4 << 30);
 
 /// A build: fetches a source, runs the prepare commands in it, and uploads the result as a package.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AssignedBuild {
     /// The deployment that this build is a step of. The output is added to this job's log.
@@ -280,6 +275,7 @@ pub struct AssignedBuild {
     /// The source package.
     pub source: PackageReference,
     /// The runtime whose environment the commands use.
+    #[serialize_always]
     pub runtime: Option<RuntimeSpec>,
     /// The scripts to run, in order.
     pub scripts: Vec<ShellScript>,
@@ -291,7 +287,6 @@ pub struct AssignedBuild {
     /// The content of `PM_SERVICES`.
     pub services: ServiceCredentials,
     /// The directory in which the commands see the package, as for an instance.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
     /// How long all scripts together may take.
     pub timeout: Span,
@@ -305,7 +300,6 @@ pub struct AssignedBuild {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apt: Vec<String>,
     /// Its own network, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<AssignedNetwork>,
     /// True if its system calls are filtered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -323,10 +317,8 @@ pub struct AssignedBuild {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared_directories: Vec<SharedDirectory>,
     /// The paths of its package that persist across versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<AssignedKeep>,
     /// A one-off command, which runs after the scripts and does not create a package either.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<AssignedRun>,
 }
 

@@ -106,16 +106,16 @@ impl VersionSpec {
         if let Some(runtime) = prepare.runtime.as_mut().filter(is_match) {
             FETCHED.clone_into(&mut runtime.version);
         }
-        let script = |command: String| ShellScript::single(command);
         let name = language.name;
-        prepare
-            .scripts
-            .insert(0, script(format!("{FETCH_COMMAND}{name} {version}")));
+        prepare.scripts.insert(
+            0,
+            ShellScript::single(format!("{FETCH_COMMAND}{name} {version}")),
+        );
         // Virtual environments link to their Python, whichever runtime starts them.
         if !is_needed_later && language.plugin != PYTHON {
             prepare
                 .scripts
-                .push(script(format!("rm -rf {DIRECTORY}/{name}")));
+                .push(ShellScript::single(format!("rm -rf {DIRECTORY}/{name}")));
         }
     }
 }

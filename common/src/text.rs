@@ -5,7 +5,6 @@
 //! guess would deploy wrong characters.
 
 use std::borrow::Borrow;
-
 use std::str::from_utf8;
 
 /// The bytes are not text. Includes the position to correct.

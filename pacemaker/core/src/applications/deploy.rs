@@ -39,6 +39,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 /// Deploys a source: creates a version, a job, and the application if necessary.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deploy {
     /// The workspace.
@@ -54,18 +55,15 @@ pub struct Deploy {
     /// 32 random bytes in hexadecimal, which sign requests of the application's crons. An application keeps its first
     /// key.
     #[serde(default)]
+    #[serialize_always]
     pub cron_key: Option<Secret>,
     /// The commit of the source.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
     /// The package, if it was already built elsewhere.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package: Option<Digest>,
     /// Where the source comes from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
     /// The application of another workspace whose settings the version gets, as far as it lacks them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings_of: Option<ApplicationId>,
     /// Generated secrets, which the version gets as far as it lacks them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

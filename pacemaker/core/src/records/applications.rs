@@ -46,6 +46,7 @@ use crate::records::upgrades::{OldServerData, Upgrade};
 const ORIGINS_MAX: usize = 16;
 
 /// An application, its versions, and its present job.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Application {
     /// The ID.
@@ -59,24 +60,29 @@ pub struct Application {
     /// All kept versions by number.
     pub versions: BTreeMap<VersionNumber, Version>,
     /// The version that hostnames lead to.
+    #[serialize_always]
     pub current: Option<VersionNumber>,
     /// The target of a rollback.
+    #[serialize_always]
     pub previous: Option<VersionNumber>,
     /// The version whose exclusive types may run; the current one except during a handover.
+    #[serialize_always]
     pub exclusive_owner: Option<VersionNumber>,
     /// True during a handover of exclusive types, while their routes hold requests.
     pub handover: bool,
     /// The running job. There is at most one.
+    #[serialize_always]
     pub job: Option<JobId>,
     /// The running job that consists of others, if nothing else may change the application meanwhile.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub procedure: Option<JobId>,
     /// The running one-off commands, which are jobs next to that one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub runs: BTreeSet<JobId>,
     /// The present switchover.
+    #[serialize_always]
     pub switch: Option<Switch>,
     /// The previous version, which keeps running for an instant rollback.
+    #[serialize_always]
     pub warm: Option<Warm>,
     /// The last log entry that changed it or one of its instances.
     #[serde(default)]
@@ -89,12 +95,14 @@ pub struct Application {
     pub added_crons: BTreeMap<CronKey, CronSpec>,
     /// The version whose crons fire: the one that was current last.
     #[serde(default)]
+    #[serialize_always]
     pub crons_version: Option<VersionNumber>,
     /// The last log entry that changed which crons fire. Runs do not count as changes.
     #[serde(default)]
     pub crons_changed: Generation,
     /// The key that signs requests of its crons.
     #[serde(default)]
+    #[serialize_always]
     pub cron_key: Option<Secret>,
     /// The last instances that have left their nodes, newest last. They show where their logs are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -103,7 +111,6 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<ServiceSpec>,
     /// The node with the directories that its versions write to. None until one was placed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_node: Option<NodeId>,
     /// True while these directories move to another node or are upgraded, and nothing of the application runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -119,22 +126,17 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings<Value>,
     /// The repository that it is deployed from after each push.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository: Option<Box<Repository>>,
     /// The node of its last successful build, which has the newest cache.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_builder: Option<NodeId>,
     /// The service that it is the managed server of, if it is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serves: Option<ServiceReference>,
     /// The upgrade of this managed server that is in progress.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<Box<Upgrade>>,
     /// The data that upgrades of this managed server have replaced, newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_data: Vec<OldServerData>,
     /// The standby of this managed server.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Box<Replication>>,
     /// The asynchronous standby of its directories.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -179,7 +181,6 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scalings: BTreeMap<InstanceTypeName, Scaling>,
     /// The announced time of its deletion, which the policy of its workspace demands.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// The rules that commands have set at the routers.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -191,40 +192,31 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_release: bool,
     /// Its last set of backups.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_set: Option<LastSet>,
     /// The values of `pm set` for the first version.
     #[serde(default, skip_serializing_if = "Overrides::is_empty")]
     pub overrides: Overrides,
     /// Set while it is stopped.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<Stopped>,
     /// The ways in which its previews differ from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub previews: Previews,
     /// The definition that a preview last got from its original. Differences from it are its own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub followed: Option<Box<Definition>>,
     /// The comparison of pages that its job includes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page_check: Option<PageCheck>,
     /// Set if the current release is rolled back for failing requests while the previous one is warm.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watch: Option<ReleaseWatch>,
     /// Set while its requests fail or are slow.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<ConditionView>,
     /// The major version of a managed server's live data, if the server has ever had a toolchain.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_major: Option<u32>,
     /// The safe update that is in progress.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<Update>,
     /// The set of backups from before each of the last safe updates, by the release that it brought.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub update_sets: BTreeMap<VersionNumber, u64>,
     /// Set while it is protected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protection: Option<Box<Protection>>,
 }
 
@@ -273,6 +265,7 @@ pub enum VersionGoal {
 }
 
 /// A version of an application.
+#[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Version {
     /// The ID, which is unique across applications.
@@ -281,9 +274,9 @@ pub struct Version {
     pub number: VersionNumber,
     /// The deployed version that this one repeats with other settings or processes.
     #[serde(default)]
+    #[serialize_always]
     pub repeats: Option<VersionNumber>,
     /// The cluster's hostname when it was created, while that is a former one. The code may accept no other `Host`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_hostname: Option<String>,
     /// The checked manifest.
     pub spec: Box<VersionSpec>,
@@ -292,11 +285,11 @@ pub struct Version {
     /// The uploaded package.
     pub source: PackageReference,
     /// The built package. None until it is built.
+    #[serialize_always]
     pub package: Option<PackageReference>,
     /// When it was deployed.
     pub created: Timestamp,
     /// Who deployed it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// The desired number of instances of each type.
     pub quantities: BTreeMap<InstanceTypeName, u32>,
@@ -307,7 +300,6 @@ pub struct Version {
     /// Every instance that has a record.
     pub instances: BTreeSet<InstanceId>,
     /// The credentials of its services, once they exist.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<ServiceCredentials>,
     /// False for a version that was deployed before applications had sandboxes (`heart::sandbox`). It still runs
     /// without one.
@@ -324,16 +316,13 @@ pub struct Version {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_released: bool,
     /// How it differs from the version that it repeats, in words.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
     /// The variables that this change has set (`true`) or unset (`false`).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed_variables: BTreeMap<VariableName, bool>,
     /// The commit that it was built from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
     /// Why the platform rolled it back, if it did.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retreat: Option<String>,
     /// True until it has been current. It may have failed, been aborted, or only been deployed for a test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
