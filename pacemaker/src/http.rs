@@ -94,6 +94,7 @@ use common::metrics::Names;
 use common::public_url::RouterPorts;
 use http::{HeaderName, StatusCode};
 use node::tls::Tls;
+use pacemaker_core::command::Command;
 use pacemaker_core::protection::Policy;
 use pacemaker_raft::peer::Peers;
 use pacemaker_raft::{Proposer, Replica};
@@ -215,6 +216,11 @@ pub(crate) struct Logins {
 common::debug_fields!(Api);
 
 impl Api {
+    /// Proposes a command whose outcome is not part of the response.
+    async fn submit(&self, command: Command) -> ApiResult<()> {
+        self.propose(command).await.map(drop)
+    }
+
     /// True when answers reflect everything that was ever acknowledged.
     pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire)

@@ -22,6 +22,17 @@ pub(super) struct Rule {
     pub(super) pattern: Option<&'static str>,
 }
 
+impl Rule {
+    /// A rule that has no regular expression.
+    pub(super) const fn new(expected: &'static str, check: fn(&str) -> Result<(), String>) -> Self {
+        Self {
+            expected,
+            check,
+            pattern: None,
+        }
+    }
+}
+
 /// The application's name.
 pub(super) static APPLICATION_NAME: Rule = Rule {
     expected: "letters, digits, dots, and hyphens (no underscore: it becomes part of hostnames), each part between dots at most 63 characters that begin and end with a letter or digit, 128 characters in all",
@@ -65,17 +76,16 @@ pub(super) static VERSION: Rule = Rule {
 };
 
 /// A launch command. Whether it may use the port depends on the instance type.
-pub(super) static LAUNCH_COMMAND: Rule = Rule {
-    expected: "a command, which is split into words as in a shell, but runs without one",
-    check: |text| {
+pub(super) static LAUNCH_COMMAND: Rule = Rule::new(
+    "a command, which is split into words as in a shell, but runs without one",
+    |text| {
         check_length(text, TEXT_MAX_BYTES)?;
         // Checks only the form, so any port will do.
         launch::arguments(text, Some(1))
             .map(drop)
             .map_err(|error| error.to_string())
     },
-    pattern: None,
-};
+);
 
 /// The command of a cron, which has no port.
 pub(super) static CRON_COMMAND: Rule = Rule {
@@ -90,11 +100,9 @@ pub(super) static CRON_COMMAND: Rule = Rule {
 };
 
 /// A line of a script.
-pub(super) static COMMAND: Rule = Rule {
-    expected: "a line of a bash script",
-    check: |text| check_length(text, TEXT_MAX_BYTES),
-    pattern: None,
-};
+pub(super) static COMMAND: Rule = Rule::new("a line of a bash script", |text| {
+    check_length(text, TEXT_MAX_BYTES)
+});
 
 /// The directory to serve.
 pub(super) static DOCUMENT_ROOT: Rule = Rule {
@@ -111,11 +119,10 @@ pub(super) static HOME: Rule = Rule {
 };
 
 /// A path to keep. The rest of its rules depend on `home`, and are checked with it.
-pub(super) static KEPT_PATH: Rule = Rule {
-    expected: "a directory or file of the application, such as `data` or `db.sqlite3`",
-    check: |text| check_length(text, TEXT_MAX_BYTES),
-    pattern: None,
-};
+pub(super) static KEPT_PATH: Rule = Rule::new(
+    "a directory or file of the application, such as `data` or `db.sqlite3`",
+    |text| check_length(text, TEXT_MAX_BYTES),
+);
 
 /// A hostname.
 pub(super) static HOSTNAME: Rule = Rule {
@@ -144,18 +151,16 @@ pub(super) static URI: Rule = Rule {
 };
 
 /// The schedule of a cron.
-pub(super) static RUNSPEC: Rule = Rule {
-    expected: "five fields (minute, hour, day of month, month, day of week) such as \"*/5 * * * *\", or one of @hourly, @daily, @weekly, @monthly, @yearly",
-    check: runspec,
-    pattern: None,
-};
+pub(super) static RUNSPEC: Rule = Rule::new(
+    "five fields (minute, hour, day of month, month, day of week) such as \"*/5 * * * *\", or one of @hourly, @daily, @weekly, @monthly, @yearly",
+    runspec,
+);
 
 /// A time zone.
-pub(super) static TIMEZONE: Rule = Rule {
-    expected: "the IANA name of a time zone, such as UTC or Europe/Paris",
-    check: timezone,
-    pattern: None,
-};
+pub(super) static TIMEZONE: Rule = Rule::new(
+    "the IANA name of a time zone, such as UTC or Europe/Paris",
+    timezone,
+);
 
 /// A user name of HTTP basic authentication.
 pub(super) static USERNAME: Rule = Rule {
@@ -168,24 +173,16 @@ pub(super) static USERNAME: Rule = Rule {
 };
 
 /// A password of HTTP basic authentication.
-pub(super) static PASSWORD: Rule = Rule {
-    expected: "a password without line breaks",
-    check: |text| {
-        check_length(text, LABEL_MAX_BYTES)?;
-        require(!text.contains(['\n', '\t']))
-    },
-    pattern: None,
-};
+pub(super) static PASSWORD: Rule = Rule::new("a password without line breaks", |text| {
+    check_length(text, LABEL_MAX_BYTES)?;
+    require(!text.contains(['\n', '\t']))
+});
 
 /// The name of a cron.
-pub(super) static CRON_NAME: Rule = Rule {
-    expected: "a name without line breaks",
-    check: |text| {
-        check_length(text, LABEL_MAX_BYTES)?;
-        require(CronName::parse(text).is_ok())
-    },
-    pattern: None,
-};
+pub(super) static CRON_NAME: Rule = Rule::new("a name without line breaks", |text| {
+    check_length(text, LABEL_MAX_BYTES)?;
+    require(CronName::parse(text).is_ok())
+});
 
 /// How long a process may take to start, or to stop.
 pub(super) static UP_TO_AN_HOUR: Rule = Rule {
@@ -247,11 +244,9 @@ pub(super) static CPU: Rule = Rule {
 };
 
 /// The value of a variable.
-pub(super) static VARIABLE: Rule = Rule {
-    expected: "the value of a variable",
-    check: |text| check_length(text, TEXT_MAX_BYTES),
-    pattern: None,
-};
+pub(super) static VARIABLE: Rule = Rule::new("the value of a variable", |text| {
+    check_length(text, TEXT_MAX_BYTES)
+});
 
 /// Nothing to add to `expected`.
 pub(super) fn require(is_valid: bool) -> Result<(), String> {

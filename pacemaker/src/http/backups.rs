@@ -145,7 +145,7 @@ pub(super) async fn propose_as(api: &Api, caller: &Caller, command: Command) -> 
         Failure::internal("recording who copies data", &reason)
     })?;
     let command = command.with_key(key).with_author(caller.author());
-    api.propose(command).await.map(|_| ())
+    api.submit(command).await
 }
 
 /// The last accepted order.

@@ -76,8 +76,7 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
         bucket,
         same: matching,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 /// True if a request names the bucket and the key that the cluster already uses.

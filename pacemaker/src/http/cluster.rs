@@ -133,13 +133,13 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
 async fn set_hostname(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let hostname = call.path;
     let command = Command::SetHostname(SetHostname { hostname });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn forget_hostname(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let hostname = call.path;
     let command = Command::ForgetHostname(ForgetHostname { hostname });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {

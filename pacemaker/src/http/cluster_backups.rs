@@ -84,9 +84,7 @@ async fn request_backup(
         every,
         with_services,
     });
-    api.propose(call.key.without_key().once(command))
-        .await
-        .map(drop)
+    api.submit(call.key.without_key().once(command)).await
 }
 
 async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<LockedKey> {
@@ -101,11 +99,11 @@ async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<Lo
 
 async fn end_schedule(api: Arc<Api>, call: Call) -> ApiResult<()> {
     let command = Command::EndClusterBackups(EndClusterBackups {});
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn accept_risk(api: Arc<Api>, call: Call<(), NoQuery, RiskRequest>) -> ApiResult<()> {
     let RiskRequest { is_accepted } = call.body;
     let command = Command::AcceptRisk(AcceptRisk { is_accepted });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }

@@ -51,15 +51,13 @@ async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewCron>) -> ApiR
         instance_type: call.body.instance_type,
         spec: Box::new(spec.map_err(|error| invalid(error.to_string()))?),
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
     let (application, cron) = (call.path, call.body.cron);
     let command = Command::RemoveCron(RemoveCron { application, cron });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn runs(api: Arc<Api>, call: Call<ApplicationId, RunFilter>) -> ApiResult<Vec<CronRunView>> {
@@ -97,16 +95,14 @@ async fn suspend(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>)
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::SuspendCron(SuspendCron { application, cron });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn resume(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::ResumeCron(ResumeCron { application, cron });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn log(

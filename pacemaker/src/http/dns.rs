@@ -48,11 +48,11 @@ async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) ->
     })?;
     let zone = Some(zone);
     let command = Command::SetDnsZone(SetDnsZone { name, zone });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let name = call.path;
     let command = Command::SetDnsZone(SetDnsZone { name, zone: None });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }

@@ -50,15 +50,13 @@ async fn add(
         instance_type: call.body.instance_type,
         redirect_to: call.body.redirect_to,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<()> {
     let (application, name) = call.path;
     let command = Command::RemoveDomain(RemoveDomain { application, name });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn check(

@@ -107,8 +107,7 @@ fn unusable(reason: &str) -> Failure {
 async fn remove(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let name = call.path.to_string();
     let command = Command::RemoveCertificate(RemoveCertificate { name, until: None });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>) -> ApiResult<()> {
@@ -141,8 +140,7 @@ async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>)
     };
     let at = wall_clock();
     let command = Command::SetAuthority(SetAuthority { authority, at });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 fn seal_account(api: &Api, new_account: NewExternalAccount) -> ApiResult<ExternalAccount> {

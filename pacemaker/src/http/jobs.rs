@@ -116,15 +116,13 @@ async fn view(
 
 async fn abort(api: Arc<Api>, call: Call<JobId>) -> ApiResult<()> {
     let command = Command::AbortJob(AbortJob { job: call.path });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn set_findings(api: Arc<Api>, call: Call<JobId, NoQuery, Vec<PlanItem>>) -> ApiResult<()> {
     let (job, findings) = (call.path, call.body);
-    api.propose(Command::SetFindings(SetFindings { job, findings }))
-        .await?;
-    Ok(())
+    api.submit(Command::SetFindings(SetFindings { job, findings }))
+        .await
 }
 
 async fn read_log(

@@ -78,7 +78,7 @@ async fn add(
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, LogDrainId)>) -> ApiResult<()> {
     let (application, drain) = call.path;
     let command = Command::RemoveLogDrain(RemoveLogDrain { application, drain });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 /// Checks a URL, and returns its part that is not secret. An error does not repeat the URL.

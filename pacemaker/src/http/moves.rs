@@ -34,7 +34,7 @@ async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
 async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> ApiResult<()> {
     let InstanceMoveRequest { instance, to } = call.body;
     let command = Command::MoveInstance(MoveInstance { instance, to });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn rebalance(api: Arc<Api>, call: Call) -> ApiResult<JobStarted> {

@@ -38,7 +38,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<NetworkView> {
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, NetworkChange>) -> ApiResult<()> {
     let command = Command::ChangeNetwork(ChangeNetwork { change: call.body });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn set_addresses(
@@ -49,7 +49,7 @@ async fn set_addresses(
         node: call.path,
         addresses: call.body.addresses,
     });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> ApiResult<Response> {

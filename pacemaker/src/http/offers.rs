@@ -90,8 +90,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         offer: Some(offer),
         is_moved,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 /// Splits `db1:5433` or `http://s3:9000` into host and port. A literal IPv6 address has more colons.
@@ -109,8 +108,7 @@ async fn remove(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<()> {
         offer: None,
         is_moved: false,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked> {

@@ -63,7 +63,7 @@ async fn begin(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Approvers>) -> 
         application: call.path,
         approvers: Some(call.body.approvers),
     });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn end(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
@@ -71,7 +71,7 @@ async fn end(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
         application: call.path,
         approvers: None,
     });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn return_to_point(
@@ -108,7 +108,7 @@ async fn return_to_point(
 async fn set_approvers(api: Arc<Api>, call: Call<(), NoQuery, Approvers>) -> ApiResult<()> {
     let Approvers { approvers } = call.body;
     let command = Command::SetApprovers(SetApprovers { approvers });
-    api.propose(authored(command, &call.caller)).await.map(drop)
+    api.submit(authored(command, &call.caller)).await
 }
 
 /// Approvers see all requests, and other users those about what they may see. Nodes see none.
@@ -141,7 +141,7 @@ async fn approve(api: Arc<Api>, call: Call<u64, NoQuery, LogInRequest>) -> ApiRe
             login: Some(Box::new(login)),
         })
     });
-    api.propose(command).await.map(drop)
+    api.submit(command).await
 }
 
 async fn reject(api: Arc<Api>, call: Call<u64>) -> ApiResult<()> {
@@ -159,7 +159,7 @@ async fn reject(api: Arc<Api>, call: Call<u64>) -> ApiResult<()> {
         number,
         login: None,
     });
-    api.propose(authored(command, &call.caller)).await.map(drop)
+    api.submit(authored(command, &call.caller)).await
 }
 
 /// The command with its author for the audit log.

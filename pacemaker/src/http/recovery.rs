@@ -37,8 +37,7 @@ async fn recover(
         service,
         to: call.body.to,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 /// Adds what only the bucket knows to the archive of a lost service, before a source is chosen.

@@ -92,9 +92,8 @@ async fn remove(api: Arc<Api>, call: Call<(WorkspaceStub, String)>) -> ApiResult
         host: host(&name)?,
         registry: None,
     };
-    api.propose(call.key.once(Command::SetRegistry(command)))
+    api.submit(call.key.once(Command::SetRegistry(command)))
         .await
-        .map(drop)
 }
 
 /// The response is always the same, so it reveals nothing.

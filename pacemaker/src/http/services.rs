@@ -211,8 +211,7 @@ async fn delete_backup(
         service,
         number,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn export(
@@ -346,8 +345,7 @@ async fn plan(
         service,
         plan: call.body.plan,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn rotate(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<JobStarted> {
@@ -458,6 +456,5 @@ async fn remove_without_backup(
         application,
         service,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }

@@ -93,7 +93,7 @@ async fn remove(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
         return Err(not_found());
     }
     let command = Command::RemoveSshKey(RemoveSshKey { key });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 fn not_found() -> Failure {

@@ -32,7 +32,7 @@ async fn set(
         service,
         is_wanted: call.body.wanted,
     });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 async fn take_over(

@@ -41,6 +41,5 @@ async fn delete_old_data(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>
         application,
         service,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }

@@ -153,6 +153,5 @@ async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
         }
     }
     let command = Command::RevokeToken(RevokeToken { token: id });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }

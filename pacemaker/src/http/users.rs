@@ -159,8 +159,7 @@ async fn remove(api: Arc<Api>, call: Call<UserName, RemovalQuery>) -> ApiResult<
         person: call.path,
         keeps_tokens: call.query.keep_tokens.unwrap_or_default(),
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<()> {
@@ -178,8 +177,7 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
         role: request.role,
         scope,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn groups(api: Arc<Api>, _: Call) -> ApiResult<Vec<GroupView>> {
@@ -213,8 +211,7 @@ async fn set_provider(api: Arc<Api>, call: Call<(), NoQuery, ProviderView>) -> A
         }
     };
     let command = Command::SetProvider(SetProvider { provider });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn provider(api: Arc<Api>, _: Call) -> ApiResult<ProviderView> {

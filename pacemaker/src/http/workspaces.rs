@@ -69,8 +69,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiR
 async fn remove(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<()> {
     let workspace = call.path;
     let command = Command::DeleteWorkspace(DeleteWorkspace { workspace });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView> {
@@ -96,8 +95,7 @@ async fn limit(
         workspace: call.path,
         limits: call.body,
     });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn change(
@@ -117,7 +115,7 @@ async fn change(
         workspace: call.path,
         change,
     });
-    api.propose(call.key.once(command)).await.map(drop)
+    api.submit(call.key.once(command)).await
 }
 
 /// A role for a workspace does not allow changing its limits or its policy.

@@ -45,16 +45,12 @@ static DOWNLOAD: Table = Table(&[
     ),
 ]);
 
-static URL: Rule = Rule {
-    expected: "an address that begins with https:// or http://",
-    check: |text| {
-        require(
-            (text.starts_with("https://") || text.starts_with("http://"))
-                && !text.contains(char::is_whitespace),
-        )
-    },
-    pattern: None,
-};
+static URL: Rule = Rule::new("an address that begins with https:// or http://", |text| {
+    require(
+        (text.starts_with("https://") || text.starts_with("http://"))
+            && !text.contains(char::is_whitespace),
+    )
+});
 
 static CHECKSUM: Rule = Rule {
     expected: "a SHA-256 checksum of 64 hexadecimal digits",
@@ -62,11 +58,9 @@ static CHECKSUM: Rule = Rule {
     pattern: Some("^[0-9A-Fa-f]{64}$"),
 };
 
-static PATH: Rule = Rule {
-    expected: "a path in the package, without `..`",
-    check: |text| require(is_inside(text)),
-    pattern: None,
-};
+static PATH: Rule = Rule::new("a path in the package, without `..`", |text| {
+    require(is_inside(text))
+});
 
 static ARCHITECTURE: Rule = Rule {
     expected: "x86_64 or aarch64",

@@ -203,34 +203,28 @@ pub(super) static AFTER: List = List::new(
     0..=INSTANCE_TYPES_MAX,
 );
 
-static REFERENCE: Rule = Rule {
-    expected: "the name of an image, such as nginx:1 or ghcr.io/acme/shop:v2",
-    check: |text| require(is_reference(text)),
-    pattern: None,
-};
+static REFERENCE: Rule = Rule::new(
+    "the name of an image, such as nginx:1 or ghcr.io/acme/shop:v2",
+    |text| require(is_reference(text)),
+);
 
-static COMMAND_OR_NONE: Rule = Rule {
-    expected: "a command that runs without a shell, or \"\"",
-    check: |text| {
-        if text.is_empty() {
-            Ok(())
-        } else {
-            (rule::CRON_COMMAND.check)(text)
-        }
-    },
-    pattern: None,
-};
+static COMMAND_OR_NONE: Rule = Rule::new("a command that runs without a shell, or \"\"", |text| {
+    if text.is_empty() {
+        Ok(())
+    } else {
+        (rule::CRON_COMMAND.check)(text)
+    }
+});
 
-static USER: Rule = Rule {
-    expected: "a user of the image, or USER:GROUP, as names or numbers",
-    check: |text| {
+static USER: Rule = Rule::new(
+    "a user of the image, or USER:GROUP, as names or numbers",
+    |text| {
         require(
             text.splitn(2, ':')
                 .all(|name| (rule::SERVICE_NAME.check)(name).is_ok()),
         )
     },
-    pattern: None,
-};
+);
 
 static DIRECTORY: Rule = Rule {
     expected: "an absolute path, such as /app",
@@ -244,23 +238,21 @@ static PATH: Rule = Rule {
     pattern: Some("^/"),
 };
 
-static VOLUME: Rule = Rule {
-    expected: "an absolute path such as /data, or a name and a path such as uploads:/srv/uploads",
-    check: |text| {
+static VOLUME: Rule = Rule::new(
+    "an absolute path such as /data, or a name and a path such as uploads:/srv/uploads",
+    |text| {
         require(InstanceTypeName::parse("web").is_ok_and(|any| Volume::parse(text, &any).is_some()))
     },
-    pattern: None,
-};
+);
 
-static FILE: Rule = Rule {
-    expected: "a path in the source and one in the image, such as nginx.conf:/etc/nginx/nginx.conf",
-    check: |text| {
+static FILE: Rule = Rule::new(
+    "a path in the source and one in the image, such as nginx.conf:/etc/nginx/nginx.conf",
+    |text| {
         let (source, target) = text.split_once(':').unwrap_or_default();
         (rule::DOCUMENT_ROOT.check)(source)?;
         (PATH.check)(target)
     },
-    pattern: None,
-};
+);
 
 static PACKAGE: Rule = Rule {
     expected: "the name of a Debian package, such as libvips42",

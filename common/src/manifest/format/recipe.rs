@@ -74,11 +74,9 @@ static QUESTION: Table = Table(&[
     ),
 ]);
 
-static DAY: Rule = Rule {
-    expected: "a day such as 2027-12-31",
-    check: |text| require(parse_day(text).is_some()),
-    pattern: None,
-};
+static DAY: Rule = Rule::new("a day such as 2027-12-31", |text| {
+    require(parse_day(text).is_some())
+});
 
 static NAME: Rule = Rule {
     expected: "the name of a variable",

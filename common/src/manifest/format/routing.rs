@@ -63,9 +63,9 @@ pub(super) static APPLICATIONS: List =
 
 pub(super) static REDIRECTS: List = List::new(Shape::Text(&REDIRECT_LINES), 0..=REDIRECTS_MAX);
 
-static REDIRECT_LINES: Rule = Rule {
-    expected: "a path, its target, and perhaps a status, such as `/old/* /new/:splat 301`",
-    check: |text| {
+static REDIRECT_LINES: Rule = Rule::new(
+    "a path, its target, and perhaps a status, such as `/old/* /new/:splat 301`",
+    |text| {
         for (number, line) in (1..).zip(text.lines()) {
             let reason = match Redirect::parse(line) {
                 Ok(Some(one)) if !one.is_redirect() => {
@@ -81,8 +81,7 @@ static REDIRECT_LINES: Rule = Rule {
         }
         Ok(())
     },
-    pattern: None,
-};
+);
 
 pub(super) static ACCESS: Table = Table(&[
     Key::optional(
@@ -99,25 +98,21 @@ pub(super) static ACCESS: Table = Table(&[
 
 static NETWORKS: List = List::new(Shape::Text(&NETWORK), 1..=NETWORKS_MAX);
 
-static NETWORK: Rule = Rule {
-    expected: "an address, or a range such as 10.0.0.0/8 or fd00::/8",
-    check: |text| require(text.parse::<Network>().is_ok()),
-    pattern: None,
-};
+static NETWORK: Rule = Rule::new(
+    "an address, or a range such as 10.0.0.0/8 or fd00::/8",
+    |text| require(text.parse::<Network>().is_ok()),
+);
 
 pub(super) static TCP: List = List::new(Shape::Text(&TCP_PORT), 0..=PORTS_MAX);
 
-static TCP_PORT: Rule = Rule {
-    expected: "a port such as 5222, 8883/tls, or 2022:22",
-    check: |text| TcpService::parse(text).map(drop),
-    pattern: None,
-};
+static TCP_PORT: Rule = Rule::new("a port such as 5222, 8883/tls, or 2022:22", |text| {
+    TcpService::parse(text).map(drop)
+});
 
-pub(super) static RATE: Rule = Rule {
-    expected: "requests per second, minute or hour, such as 100/s or 600/m",
-    check: |text| require(quantity::rate(text).is_some()),
-    pattern: None,
-};
+pub(super) static RATE: Rule = Rule::new(
+    "requests per second, minute or hour, such as 100/s or 600/m",
+    |text| require(quantity::rate(text).is_some()),
+);
 
 pub(super) static BODY: Rule = Rule {
     expected: "a size above 0, such as 64K or 10M",

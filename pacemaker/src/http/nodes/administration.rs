@@ -84,14 +84,12 @@ fn certificate_expires(api: &Api, node: NodeId) -> Option<Timestamp> {
 
 async fn drain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::DrainNode(DrainNode { node: call.path });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn undrain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::UndrainNode(UndrainNode { node: call.path });
-    api.propose(call.key.once(command)).await?;
-    Ok(())
+    api.submit(call.key.once(command)).await
 }
 
 async fn shutdown(
