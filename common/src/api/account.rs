@@ -25,8 +25,7 @@ pub const END_SESSION: Endpoint<TokenId, NoQuery, (), ()> = Endpoint::delete(
     "end the session",
     "End one of your sessions",
 )
-.access(Access::Known)
-.answers(204);
+.access(Access::Known);
 
 /// End all your sessions except that of the request.
 pub const END_OTHER_SESSIONS: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
@@ -34,8 +33,7 @@ pub const END_OTHER_SESSIONS: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
     "end the other sessions",
     "End all your sessions except that of the request",
 )
-.access(Access::Known)
-.answers(204);
+.access(Access::Known);
 
 /// Set up or remove your second factor.
 pub const SET_SECOND_FACTOR: Endpoint<(), NoQuery, Json<SecondFactorRequest>, ()> = Endpoint::put(
@@ -44,8 +42,7 @@ pub const SET_SECOND_FACTOR: Endpoint<(), NoQuery, Json<SecondFactorRequest>, ()
     "Set up a second factor, which ends your other sessions, or remove it",
 )
 .access(Access::Known)
-.key(true)
-.answers(204);
+.key(true);
 
 /// The code of the problem for a right password that needs a code too.
 pub const CODE_REQUIRED: &str = "code_required";

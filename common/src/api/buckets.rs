@@ -24,8 +24,7 @@ pub const SET_BUCKET: Endpoint<(), NoQuery, Json<BucketRequest>, ()> = Endpoint:
     "/v1/backups/bucket",
     "choose where backups are stored",
     "Store new backups in a bucket or on the pacemakers; a bucket is tested first",
-)
-.answers(204);
+);
 
 /// List the backups in the buckets that the cluster does not know.
 pub const UNKNOWN: Endpoint<(), NoQuery, (), Json<UnknownBackups>> = Endpoint::get(

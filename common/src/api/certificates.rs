@@ -41,16 +41,14 @@ pub const REMOVE: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::delete(
     "/v1/hostnames/certificates/{hostname}",
     "remove the certificate",
     "Remove the certificate of a hostname",
-)
-.answers(204);
+);
 
 /// Choose the authority that signs certificates automatically.
 pub const SET_AUTHORITY: Endpoint<(), NoQuery, Json<AuthorityRequest>, ()> = Endpoint::put(
     "/v1/hostnames/authority",
     "choose the certificate authority",
     "Choose the authority that signs certificates for all hostnames, or none",
-)
-.answers(204);
+);
 
 /// A certificate to add.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -63,24 +63,21 @@ pub const REMOVE_MEMBER: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::delete(
     "remove the pacemaker from the group",
     "Remove a pacemaker from the group permanently",
 )
-.key(false)
-.answers(204);
+.key(false);
 
 /// Change the cluster's hostname.
 pub const SET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::put(
     "/v1/cluster/hostnames/{hostname}",
     "change the cluster's hostname",
     "Generate hostnames under this one from now on; those under former ones keep working",
-)
-.answers(204);
+);
 
 /// Stop serving the names under a former hostname.
 pub const FORGET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::delete(
     "/v1/cluster/hostnames/{hostname}",
     "forget the former hostname",
     "Stop serving the names that were generated under a former hostname of the cluster",
-)
-.answers(204);
+);
 
 /// Create a token that lets one node join.
 pub const CREATE_JOIN_TOKEN: Endpoint<(), NoQuery, Json<CreateJoinToken>, Json<JoinTokenCreated>> =

@@ -40,16 +40,14 @@ pub const END_SCHEDULE: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
     "/v1/cluster/backups/schedule",
     "end the scheduled backups of the cluster",
     "End the scheduled backups of the cluster; existing ones are kept",
-)
-.answers(204);
+);
 
 /// Accept the risk of losing a machine, or end that.
 pub const ACCEPT_RISK: Endpoint<(), NoQuery, Json<RiskRequest>, ()> = Endpoint::put(
     "/v1/cluster/backups/risk",
     "accept the risk of losing a machine",
     "Choose whether the cluster's status reports data that would be lost with one machine",
-)
-.answers(204);
+);
 
 /// A decision about data that would be lost with one machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

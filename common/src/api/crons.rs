@@ -24,7 +24,6 @@ pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewCron>, ()> = Endpoint::p
     "add the cron",
     "Add a cron to those of the manifest; deployments and rollbacks keep it",
 )
-.answers(204)
 .role(UserRole::Developer)
 .compared();
 
@@ -34,7 +33,6 @@ pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endp
     "remove the cron",
     "Remove a cron that is not from the manifest",
 )
-.answers(204)
 .role(UserRole::Developer)
 .compared();
 
@@ -44,7 +42,6 @@ pub const SUSPEND: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = End
     "suspend the cron",
     "Suspend a cron",
 )
-.answers(204)
 .role(UserRole::Developer);
 
 /// Resume a cron from its next scheduled time.
@@ -53,7 +50,6 @@ pub const RESUME: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endp
     "resume the cron",
     "Resume a cron from its next scheduled time",
 )
-.answers(204)
 .role(UserRole::Developer);
 
 /// List the runs of an application's crons, newest first.

@@ -26,16 +26,14 @@ pub const SET: Endpoint<HostPattern, NoQuery, Json<DnsZoneRequest>, ()> = Endpoi
     "set the DNS provider",
     "Set the provider of a DNS zone, after creating and removing a record there as a test",
 )
-.waits_up_to(PROBE_TIMEOUT)
-.answers(204);
+.waits_up_to(PROBE_TIMEOUT);
 
 /// Forget the provider of a zone.
 pub const REMOVE: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::delete(
     "/v1/hostnames/zones/{hostname}",
     "remove the DNS provider",
     "Forget the provider of a DNS zone, and its secret",
-)
-.answers(204);
+);
 
 /// The provider of a DNS zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -30,7 +30,6 @@ pub const ADD: Endpoint<(ApplicationId, HostPattern), NoQuery, Json<AddDomain>, 
         "add the domain",
         "Add a hostname to an application, in addition to those in its manifest",
     )
-    .answers(204)
     .role(UserRole::Developer)
     .compared();
 
@@ -40,7 +39,6 @@ pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endp
     "remove the domain",
     "Remove a hostname from an application",
 )
-.answers(204)
 .role(UserRole::Developer)
 .compared();
 

@@ -166,6 +166,22 @@ pub struct Text;
 #[derive(Debug)]
 pub struct Octets;
 
+/// The body of a successful response.
+pub trait ResponseBody {
+    /// The status of the response, unless the endpoint sets another with [`Endpoint::answers`].
+    const STATUS: u16 = 200;
+}
+
+impl ResponseBody for () {
+    const STATUS: u16 = 204;
+}
+
+impl<T> ResponseBody for Json<T> {}
+impl<T> ResponseBody for Watch<T> {}
+impl ResponseBody for AnyJson {}
+impl ResponseBody for Text {}
+impl ResponseBody for Octets {}
+
 impl Form for () {
     type Value = ();
 }
@@ -206,7 +222,7 @@ impl WatchQuery {
     }
 }
 
-impl<P, Q, B, A> Endpoint<P, Q, B, A> {
+impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
     const fn new(
         method: Method,
         path: &'static str,
@@ -228,7 +244,7 @@ impl<P, Q, B, A> Endpoint<P, Q, B, A> {
             timeout: None,
             takes_key: matches!(method, Method::Post | Method::Put | Method::Delete),
             headers: &[],
-            status: 200,
+            status: A::STATUS,
             answer_headers: &[],
             others: &[],
             types: PhantomData,

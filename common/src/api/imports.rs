@@ -24,7 +24,8 @@ pub const FINISH: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> =
     "Move everything that was loaded into the live database; tables that it replaces are kept for a week",
 )
 .waits()
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.answers(200);
 
 /// Delete the loaded tables.
 pub const ABANDON: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> = Endpoint::delete(
@@ -32,7 +33,8 @@ pub const ABANDON: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> 
     "abandon the import",
     "Delete the database of an unfinished import",
 )
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.answers(200);
 
 /// An import that is waiting for its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -35,8 +35,7 @@ pub const ROUTER_PROBES: Endpoint<(), NoQuery, Json<BTreeSet<InstanceId>>, ()> =
     "/v1/router/looks",
     "check connections to the instances",
     "Check whether a router can connect to instances",
-)
-.answers(204);
+);
 
 /// The part of an instance's log to read.
 #[serde_with::skip_serializing_none]

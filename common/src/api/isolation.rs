@@ -22,8 +22,7 @@ pub const CHANGE: Endpoint<(), NoQuery, Json<IsolationChange>, ()> = Endpoint::p
     "/v1/cluster/isolation",
     "change the isolation of applications",
     "Change the isolation of applications, and restart those that it concerns",
-)
-.answers(204);
+);
 
 /// The isolation of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -29,7 +29,6 @@ pub const VIEW: Endpoint<JobId, WatchQuery, (), Watch<JobView>> =
 /// Abort a job.
 pub const ABORT: Endpoint<JobId, NoQuery, (), ()> =
     Endpoint::post("/v1/jobs/{job}/abort", "abort the job", "Abort a job")
-        .answers(204)
         .role(UserRole::Developer);
 
 /// Set the findings of a job.
@@ -38,7 +37,6 @@ pub const SET_FINDINGS: Endpoint<JobId, NoQuery, Json<Vec<PlanItem>>, ()> = Endp
     "store the findings",
     "Set the warnings and the advice that a client has for a job that has ended",
 )
-.answers(204)
 .role(UserRole::Developer);
 
 /// Read the log of a job.
@@ -57,7 +55,6 @@ pub const APPEND_LOG: Endpoint<JobId, AppendQuery, Octets, ()> = Endpoint::post(
     "Append to the log of a job",
 )
 .access(Access::Roles(&[Role::Heart, Role::Pacemaker]))
-.answers(204)
 .answer_headers(&[LOG_OFFSET])
 .or(&[Reply {
     status: 409,

@@ -34,7 +34,6 @@ pub const REMOVE: Endpoint<(ApplicationId, LogDrainId), NoQuery, (), ()> = Endpo
     "remove the log drain",
     "Remove a log drain from an application",
 )
-.answers(204)
 .role(UserRole::Developer)
 .compared();
 

@@ -23,7 +23,6 @@ pub const START: Endpoint<(), NoQuery, Json<InstanceMoveRequest>, ()> = Endpoint
     "move the instance",
     "Replace an instance by one on another node",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Spread the instances evenly, in a job.

@@ -24,16 +24,14 @@ pub const CHANGE: Endpoint<(), NoQuery, Json<NetworkChange>, ()> = Endpoint::pos
     "/v1/cluster/network",
     "change the settings of the network",
     "Change the firewall, the encryption or the address records",
-)
-.answers(204);
+);
 
 /// Set the addresses at which visitors and users reach a node.
 pub const SET_ADDRESSES: Endpoint<NodeId, NoQuery, Json<PublicAddresses>, ()> = Endpoint::put(
     "/v1/nodes/{node}/addresses",
     "set the public addresses of the node",
     "Set the addresses at which visitors and users reach a node",
-)
-.answers(204);
+);
 
 /// Watch the tunnels of all nodes.
 pub const MESH: Endpoint<(), WatchQuery, (), Watch<Mesh>> = Endpoint::get(
@@ -50,8 +48,7 @@ pub const REPORT_TUNNEL: Endpoint<NodeId, NoQuery, Json<TunnelStatus>, ()> = End
     "report the tunnel",
     "Report the state of a node's tunnel",
 )
-.access(Access::Node)
-.answers(204);
+.access(Access::Node);
 
 /// The application that `pm cluster check` deploys for a moment. It gets no certificate.
 pub const TRIAL_APPLICATION: &str = "paasmaker-check";

@@ -40,7 +40,6 @@ pub const DELETE: Endpoint<NodeId, NodeRemoval, (), ()> = Endpoint::delete(
     "remove the node",
     "Remove a node and refuse its certificate from then on",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Readmit a node that was removed although it had the only copy of some data.
@@ -49,7 +48,6 @@ pub const READMIT: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
     "readmit the node",
     "Readmit a node that was removed although it had the only copy of some data",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Drain a node: move all instances to other nodes.
@@ -58,7 +56,6 @@ pub const DRAIN: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
     "drain the node",
     "Drain a node: move all instances to other nodes",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Let a drained node run instances again.
@@ -67,7 +64,6 @@ pub const UNDRAIN: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
     "undrain the node",
     "Let a drained node run instances again",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Drain a node until its agent starts again. The node repeats this to learn how many instances are left.
@@ -92,7 +88,6 @@ pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> = Endp
 pub const REPORT: Endpoint<(), NoQuery, Json<Report>, ()> =
     Endpoint::post("/v1/reports", "report", "Report what a node is running")
         .access(Access::Node)
-        .answers(204)
         .answer_headers(&[DRAINING]);
 
 /// Join the cluster as a node. The secret of the join token is the only credential.

@@ -24,16 +24,14 @@ pub const PUT: Endpoint<PluginName, NoQuery, Json<Offer>, ()> = Endpoint::put(
     "/v1/offers/{offer}",
     "offer the service",
     "Create or change an offer, from which applications get services",
-)
-.answers(204);
+);
 
 /// Remove an offer.
 pub const REMOVE: Endpoint<PluginName, NoQuery, (), ()> = Endpoint::delete(
     "/v1/offers/{offer}",
     "remove the offer",
     "Remove an offer; refused while applications have services of it",
-)
-.answers(204);
+);
 
 /// Check that the server accepts the login and grants the necessary rights.
 pub const CHECK: Endpoint<PluginName, NoQuery, (), Json<OfferChecked>> = Endpoint::post(

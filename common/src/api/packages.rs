@@ -66,7 +66,8 @@ pub const LOOK_UP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
     "Check whether a package is stored",
 )
 .access(SENDERS)
-.or(ABSENT);
+.or(ABSENT)
+.answers(200);
 
 /// Download a package, or the rest of it.
 pub const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> = Endpoint::get(
@@ -88,7 +89,8 @@ pub const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .access(SENDERS)
 .waits()
 .headers(UPLOAD_HEADERS)
-.or(UPLOAD_REPLIES);
+.or(UPLOAD_REPLIES)
+.answers(200);
 
 /// List the parts of the application's newest source.
 pub const SOURCE: Endpoint<ApplicationId, NoQuery, (), Json<SourceView>> = Endpoint::get(

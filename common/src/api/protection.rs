@@ -32,8 +32,7 @@ pub const BEGIN: Endpoint<ApplicationId, NoQuery, Json<Approvers>, ()> = Endpoin
     "protect the application",
     "Protect an application, so that whatever a token does to it can be undone for a week",
 )
-.role(UserRole::Operator)
-.answers(204);
+.role(UserRole::Operator);
 
 /// End the protection of an application.
 pub const END: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
@@ -41,8 +40,7 @@ pub const END: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
     "end the protection",
     "End the protection of an application",
 )
-.role(UserRole::Operator)
-.answers(204);
+.role(UserRole::Operator);
 
 /// Return to a point.
 pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<JobStarted>> =
@@ -61,8 +59,7 @@ pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> = Endpoint::
     "change the approvers",
     "Replace the approvers of all protected applications",
 )
-.access(Access::Roles(&[Role::Pacemaker]))
-.answers(204);
+.access(Access::Roles(&[Role::Pacemaker]));
 
 /// List the requests that wait.
 pub const REQUESTS: Endpoint<(), NoQuery, (), Json<Vec<ApprovalView>>> = Endpoint::get(
@@ -79,8 +76,7 @@ pub const APPROVE: Endpoint<u64, NoQuery, Json<LogInRequest>, ()> = Endpoint::po
     "approve the request",
     "Approve a request by logging in as an approver",
 )
-.access(Access::Public)
-.answers(204);
+.access(Access::Public);
 
 /// Reject or withdraw a request.
 pub const REJECT: Endpoint<u64, NoQuery, (), ()> = Endpoint::delete(
@@ -88,8 +84,7 @@ pub const REJECT: Endpoint<u64, NoQuery, (), ()> = Endpoint::delete(
     "reject the request",
     "Reject or withdraw a request that waits for an approver",
 )
-.access(Access::Known)
-.answers(204);
+.access(Access::Known);
 
 /// The users who may approve requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -24,7 +24,6 @@ pub const RECOVER: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RecoverR
         "recover the service",
         "Make a backup of the data that a managed PostgreSQL had at an earlier time; its archive shows the result",
     )
-    .answers(204)
     .role(UserRole::Developer);
 
 /// A request to recover the data of an earlier time.

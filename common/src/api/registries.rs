@@ -33,7 +33,6 @@ pub const REMOVE: Endpoint<(WorkspaceStub, String), NoQuery, (), ()> = Endpoint:
     "remove the registry",
     "Remove a registry from a workspace",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Receive the webhook of a registry. It only makes applications with `auto_update` look for a newer image.

@@ -59,7 +59,6 @@ pub const DELETE_BACKUP: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, ()
         "delete the backup",
         "Delete a backup of a service, or data that a restore or an import replaced",
     )
-    .answers(204)
     .role(UserRole::Developer);
 
 /// Export what only the server's administrator can read.
@@ -79,7 +78,8 @@ pub const IMPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, Octets, ()> = 
 )
 .waits()
 .key(false)
-.role(UserRole::Developer);
+.role(UserRole::Developer)
+.answers(200);
 
 /// Move a service to another node.
 pub const MOVE: Endpoint<
@@ -102,7 +102,6 @@ pub const PLAN: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<PlanRequest
         "schedule backups of the service",
         "Set how often a service is backed up, and how many backups are kept",
     )
-    .answers(204)
     .role(UserRole::Developer);
 
 /// Change the password that the application uses for a service, with a new release.
@@ -156,7 +155,6 @@ pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endp
     "delete the service",
     "Delete a service's data after a final backup, which is kept for a week; refused while the application uses it",
 )
-.answers(204)
 .waits()
 .role(UserRole::Developer);
 
@@ -167,7 +165,6 @@ pub const REMOVE_WITHOUT_BACKUP: Endpoint<(ApplicationId, ServiceName), NoQuery,
         "delete the service, keeping only its last backup",
         "Delete a service's data without making a final backup; its last backup is kept for a week",
     )
-    .answers(204)
     .role(UserRole::Developer);
 
 /// How much data a service has.

@@ -41,8 +41,7 @@ pub const LOG_OUT: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
     "log out",
     "Log out: end the session of the token in the request",
 )
-.access(Access::Known)
-.answers(204);
+.access(Access::Known);
 
 /// Open the console, logged in, in a browser on the same machine.
 pub const OPEN_CONSOLE: Endpoint<(), NoQuery, (), Json<ConsoleOpened>> = Endpoint::post(

@@ -32,8 +32,7 @@ pub const REMOVE: Endpoint<TokenId, NoQuery, (), ()> = Endpoint::delete(
     "remove the SSH key",
     "Remove an SSH key, and end its connections",
 )
-.access(Access::Known)
-.answers(204);
+.access(Access::Known);
 
 /// The verb of `pm` that runs the command of an SSH session.
 pub const SESSION_VERB: &str = "ssh-session";

@@ -15,7 +15,6 @@ pub const SET: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<StandbyReque
     "change the standby of the service",
     "Add or remove the standby of a managed server or a directory; `services` of the application shows its progress",
 )
-.answers(204)
 .role(UserRole::Developer);
 
 /// Continue with the asynchronous standby of a service whose machine is down.

@@ -31,8 +31,7 @@ pub const CREATE: Endpoint<(), NoQuery, Json<CreateToken>, Json<TokenView>> =
 pub const REVOKE: Endpoint<TokenId, NoQuery, (), ()> =
     Endpoint::delete("/v1/tokens/{token}", "revoke the token", "Revoke a token")
         .role(UserRole::Viewer)
-        .anywhere()
-        .answers(204);
+        .anywhere();
 
 /// Begins the name of the temporary token with which root restores a cluster.
 pub const RESTORE_PREFIX: &str = "pm-restore-";

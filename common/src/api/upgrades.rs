@@ -30,7 +30,6 @@ pub const DELETE_OLD_DATA: Endpoint<(ApplicationId, ServiceName), NoQuery, (), (
         "delete the old data of the service",
         "Delete the data that upgrades of a managed PostgreSQL have replaced",
     )
-    .answers(204)
     .role(UserRole::Operator);
 
 /// A request to upgrade a managed server.

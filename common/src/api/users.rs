@@ -29,16 +29,14 @@ pub const REMOVE: Endpoint<UserName, RemovalQuery, (), ()> = Endpoint::delete(
     "/v1/people/{person}",
     "remove the user",
     "Remove a user and end all sessions",
-)
-.answers(204);
+);
 
 /// Assign a role to a user or a group, or remove one.
 pub const SET_ROLE: Endpoint<(), NoQuery, Json<SetRole>, ()> = Endpoint::put(
     "/v1/roles",
     "change the role",
     "Assign a role to a user or a group, or remove one",
-)
-.answers(204);
+);
 
 /// List the groups that have roles.
 pub const GROUPS: Endpoint<(), NoQuery, (), Json<Vec<GroupView>>> = Endpoint::get(
@@ -54,8 +52,7 @@ pub const SET_PROVIDER: Endpoint<(), NoQuery, Json<ProviderView>, ()> = Endpoint
     "/v1/provider",
     "change the provider",
     "Choose the OpenID Connect provider for logins",
-)
-.answers(204);
+);
 
 /// Show the provider to anyone who wants to log in.
 pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> = Endpoint::get(

@@ -37,7 +37,6 @@ pub const DELETE: Endpoint<WorkspaceStub, NoQuery, (), ()> = Endpoint::delete(
     "delete the workspace",
     "Delete a workspace that has no applications",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// Show the limits of a workspace, and what its applications use.
@@ -53,8 +52,7 @@ pub const LIMIT: Endpoint<WorkspaceStub, NoQuery, Json<WorkspaceLimits>, ()> = E
     "/v1/workspaces/{workspace}/limits",
     "limit the workspace",
     "Limit what the applications of a workspace may use together",
-)
-.answers(204);
+);
 
 /// Change the tags, variables or policy of a workspace.
 pub const CHANGE: Endpoint<WorkspaceStub, NoQuery, Json<WorkspaceChange>, ()> = Endpoint::put(
@@ -62,7 +60,6 @@ pub const CHANGE: Endpoint<WorkspaceStub, NoQuery, Json<WorkspaceChange>, ()> = 
     "change the workspace",
     "Change the tags, variables or policy of a workspace",
 )
-.answers(204)
 .role(UserRole::Operator);
 
 /// A change of a workspace; what is omitted stays. It applies to each application from its next release.

@@ -33,7 +33,8 @@ const LOOKUP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
     "Between pacemakers: whether this pacemaker has the whole package on its disk",
 )
 .access(PACEMAKERS)
-.or(ABSENT);
+.or(ABSENT)
+.answers(200);
 
 const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> = Endpoint::get(
     REPLICA_PACKAGE,
@@ -53,7 +54,8 @@ const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .access(PACEMAKERS)
 .waits()
 .headers(UPLOAD_HEADERS)
-.or(UPLOAD_REPLIES);
+.or(UPLOAD_REPLIES)
+.answers(200);
 
 const JOB_LOG: Endpoint<JobId, CopyQuery, (), Text> = Endpoint::get(
     REPLICA_JOB_LOG,
@@ -67,8 +69,7 @@ const PUT_JOB_LOG: Endpoint<JobId, PutQuery, Octets, ()> = Endpoint::post(
     "write the job's log",
     "Between pacemakers: store a job's log from an offset on",
 )
-.access(PACEMAKERS)
-.answers(204);
+.access(PACEMAKERS);
 
 const CRON_LOG: Endpoint<RunId, common::api::crons::RunLogQuery, (), Text> = Endpoint::get(
     REPLICA_CRON_LOG,
