@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use common::api::JoinAnswer;
-use common::api::ProblemCode;
+use common::api::{JoinAnswer, ProblemCode};
 use common::join_token::JoinToken;
 use common::node::{NodeDescription, Role};
 use host::error_chain;

@@ -16,9 +16,8 @@ mod status;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
-use common::api::JoinTokenCreated;
-use common::api::ProblemCode;
 use common::api::cluster::REMOVE_MEMBER;
+use common::api::{JoinTokenCreated, ProblemCode};
 use common::id::NodeId;
 use common::node::Role;
 use common::time::Timestamp;

@@ -6,9 +6,8 @@ mod list;
 mod run;
 
 use clap::{Args, Subcommand};
-use common::api::ProblemCode;
 use common::api::crons::{RESUME, SUSPEND};
-use common::api::{ApplicationView, CronRequest};
+use common::api::{ApplicationView, CronRequest, ProblemCode};
 use common::id::{ApplicationName, RunId};
 
 use crate::connection::Connection;

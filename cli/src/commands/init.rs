@@ -9,8 +9,7 @@ use clap::{Args, ValueHint};
 use common::id::ApplicationName;
 use common::manifest;
 use common::plan::PlanItem;
-use common::suggestions::PLAN;
-use common::suggestions::SERVICES_KEY;
+use common::suggestions::{PLAN, SERVICES_KEY};
 use package::PMIGNORE;
 use project::{DetectedProject, Needs, Toolchains};
 

@@ -8,13 +8,11 @@ use std::io::IsTerminal as _;
 
 use agent::now;
 use clap::{Args, ValueHint};
-use common::api::ClusterView;
-use common::api::ProblemCode;
 use common::api::sessions::LOG_OUT;
+use common::api::{ClusterView, ProblemCode};
 use common::digest::Digest;
 use common::user::UserName;
-use node::tls::TlsError;
-use node::tls::fetch_authority;
+use node::tls::{TlsError, fetch_authority};
 
 pub(crate) use self::secrets::Secrets;
 use crate::connection::Connection;

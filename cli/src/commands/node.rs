@@ -4,10 +4,9 @@ mod drain;
 mod remove;
 
 use clap::Subcommand;
-use common::api::ProblemCode;
 use common::api::network::{PublicAddresses, SET_ADDRESSES};
 use common::api::nodes::{LIST, UNDRAIN};
-use common::api::{NodeEntry, NodeView};
+use common::api::{NodeEntry, NodeView, ProblemCode};
 use common::application::image::Capability;
 use common::assignment::{Files, Isolation};
 use common::fetched_language::FETCHED;

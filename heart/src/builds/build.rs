@@ -46,8 +46,7 @@ use crate::process::environment::{self, ProcessPaths};
 use crate::process::script::{EXECUTE, Scripts, check_and_lists};
 use crate::process::shim::{LogLimits, Secrets};
 use crate::runtimes::{self, NodeRuntime};
-use crate::sandbox::MemoryRank;
-use crate::sandbox::{DataDirectories, KeptMounts, Priority};
+use crate::sandbox::{DataDirectories, KeptMounts, MemoryRank, Priority};
 use output::Forwarder;
 
 /// The instance ID of runs without an instance; real IDs start at 1.

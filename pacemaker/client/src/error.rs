@@ -3,8 +3,7 @@
 use std::error::Error as _;
 use std::io;
 
-use common::api::Problem;
-use common::api::ProblemCode;
+use common::api::{Problem, ProblemCode};
 
 /// A failed request.
 #[derive(Debug, thiserror::Error)]

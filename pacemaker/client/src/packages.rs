@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::api::ProblemCode;
-use common::api::{UPLOAD_LENGTH, UPLOAD_OFFSET, packages};
+use common::api::{ProblemCode, UPLOAD_LENGTH, UPLOAD_OFFSET, packages};
 use common::assignment::PackageReference;
 use common::digest::Digest;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};

@@ -14,8 +14,7 @@ use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, W
 use common::protocol::ProtocolVersion;
 use host::Backoff;
 use node::tls::Tls;
-use reqwest::header::RETRY_AFTER;
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -17,8 +17,7 @@ mod tools;
 
 use std::collections::BTreeMap;
 
-use common::api::applications::Observation;
-use common::api::applications::{Seeds, SuggestedService};
+use common::api::applications::{Observation, Seeds, SuggestedService};
 use common::api::stories::JobStory;
 use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, JobId, WorkspaceStub};

@@ -384,9 +384,7 @@ impl Members {
             Err(_) => PeerResponse::Unknown("the change did not complete in time".to_owned()),
         }
     }
-}
 
-impl Members {
     /// The members that answer right now: a recent heartbeat is not enough to give up a vote for.
     pub(crate) async fn live_members(&self, group: &Group) -> BTreeSet<NodeId> {
         let deadline = std::time::Instant::now() + HELLO_TIMEOUT;

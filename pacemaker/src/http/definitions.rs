@@ -21,8 +21,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::{Command, Define, Outcome, SetStopped};
 use pacemaker_core::definition::{Operation, read_manifest};
 use pacemaker_core::records::applications::{Application, Version};
-use pacemaker_core::records::definitions::DataSource;
-use pacemaker_core::records::definitions::Definition;
+use pacemaker_core::records::definitions::{DataSource, Definition};
 use pacemaker_core::records::settings::{Sealed, Value};
 use pacemaker_core::records::users::Scope;
 

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use common::application::image::Capability;
 use common::digest::Digest;
-use common::id::NodeId;
-use common::id::PluginName;
+use common::id::{NodeId, PluginName};
 use common::manifest::runtime::IMAGE;
 use common::node::{NodeDescription, Role};
 use common::public_url::RouterPorts;

@@ -1,8 +1,7 @@
 //! `pm deploy IMAGE`: changes the image of an application, or deploys a manifest that names nothing else.
 
-use common::api::ApplicationView;
-use common::api::ProblemCode;
 use common::api::definitions::{SET, SetRequest};
+use common::api::{ApplicationView, ProblemCode};
 use common::application::image::{is_reference, repository};
 use common::id::ApplicationName;
 use project::from_image;

@@ -20,8 +20,7 @@ use super::format_dotenv;
 use crate::commands::service::{FORWARDED_PORT, Tunnel, output_of};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
-use crate::terminal::session;
-use crate::terminal::value;
+use crate::terminal::{session, value};
 
 /// The variable with the credentials of all services.
 const SERVICES: &str = "PM_SERVICES";

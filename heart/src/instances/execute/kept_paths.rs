@@ -23,9 +23,7 @@ use crate::process::environment::{ProcessPaths, for_own_script};
 use crate::process::runs;
 use crate::process::script::{EXECUTE, Scripts};
 use crate::process::shim::{LogLimits, ProcessRecord, Secrets};
-use crate::sandbox::MemoryRank;
-use crate::sandbox::Sandbox;
-use crate::sandbox::{DataDirectories, KeptMounts, PM, Priority, chown_all};
+use crate::sandbox::{DataDirectories, KeptMounts, MemoryRank, PM, Priority, Sandbox, chown_all};
 
 /// The time limit of one step: enough to copy a hundred gigabytes.
 const STEP_LIMIT: Span = Span::seconds(3600);

@@ -4,8 +4,7 @@
 //! fields further down (of a cron or a health check) by hand.
 
 use common::application::{InstanceTypeSpec, ServiceSpec, VersionSpec};
-use common::manifest::service::serverless;
-use common::manifest::service::{POSTGRES, server};
+use common::manifest::service::{POSTGRES, server, serverless};
 use common::protocol::Feature;
 use common::rules::is_default;
 

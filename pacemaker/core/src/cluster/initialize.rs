@@ -9,8 +9,7 @@ use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::LogCommand;
-use crate::nodes::cannot_isolate;
-use crate::nodes::{JoinTokenRecord, check_description};
+use crate::nodes::{JoinTokenRecord, cannot_isolate, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::transition::Transition;

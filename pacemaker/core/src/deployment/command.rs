@@ -1,7 +1,6 @@
 //! The command that stores a deployment: its release together with the new parts of its definition, or nothing.
 
-use common::api::applications::Observation;
-use common::api::applications::Seeds;
+use common::api::applications::{Observation, Seeds};
 use common::digest::Digest;
 use common::protocol::{Feature, ProtocolVersion};
 use serde::{Deserialize, Serialize};

@@ -336,9 +336,7 @@ impl State {
             files_of: origin.map(|origin| origin.id),
         })
     }
-}
 
-impl State {
     /// The URLs of each type with a port. [`Addresses::complete_urls`](crate::applications::Addresses::complete_urls) adds the
     /// rest.
     fn public_urls(

@@ -59,9 +59,7 @@ impl JobRecord {
             .find(|step| step.state != JobState::Succeeded)
             .map(|step| step.name)
     }
-}
 
-impl JobRecord {
     /// The version that it concerns.
     pub(crate) fn target(&self) -> VersionTarget {
         VersionTarget::new(self.job.application, self.job.version_number)

@@ -3,8 +3,7 @@
 use common::id::ServiceName;
 use serde_json::json;
 
-use super::service::Site;
-use super::service::{COMPLETED, Service};
+use super::service::{COMPLETED, Service, Site};
 use super::translation::Translation;
 use crate::Unknown;
 use crate::plan::draft::{Draft, Keys, Process};

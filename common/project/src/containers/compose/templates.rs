@@ -6,8 +6,7 @@ mod dokploy;
 use std::collections::BTreeMap;
 
 use super::scope::Scope;
-use super::service::Service;
-use super::service::Site;
+use super::service::{Service, Site};
 use crate::plan::draft::label;
 use crate::{Source, Unknown};
 

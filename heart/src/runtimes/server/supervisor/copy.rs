@@ -7,8 +7,7 @@ use std::process::Stdio;
 
 use common::replication::{Lineage, Partner, ServerStage};
 use common::size::ByteSize;
-use host::blocking;
-use host::{free_bytes, sync_directory};
+use host::{blocking, free_bytes, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;

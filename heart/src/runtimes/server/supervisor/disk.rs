@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::replication::ServerDuty;
-use host::blocking;
-use host::free_bytes;
+use host::{blocking, free_bytes};
 use tokio::time::timeout;
 
 use super::member::Member;

@@ -7,8 +7,7 @@ use std::process::{Command, Stdio};
 
 use common::replication::Lineage;
 use common::wal_archive::position;
-use host::blocking;
-use host::{remove_if_present, sync_directory};
+use host::{blocking, remove_if_present, sync_directory};
 
 use super::member::{FORCED, Member, log, standby_signal};
 use crate::runtimes::server::postgres::{LIVE, major_of_data, program_for};

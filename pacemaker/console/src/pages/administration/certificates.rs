@@ -8,8 +8,7 @@ use serde::Deserialize;
 
 use super::{dns, frame};
 use crate::Console;
-use crate::api_calls::Refusal;
-use crate::api_calls::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{action, field, fields_form, joined, optional, parse, table};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, form, page, redirect, sentence};

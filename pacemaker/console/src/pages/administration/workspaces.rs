@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use maud::html;
+use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::frame;
@@ -20,7 +20,6 @@ use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::workspace::{Workspace, WorkspaceLimits};
-use maud::Markup;
 use std::collections::BTreeMap;
 
 const PATH: &str = "/admin/workspaces";
