@@ -72,8 +72,8 @@ pub use self::crons::{
     CRON_FAILURES_SHOWN, CronRequest, CronRunState, CronRunView, CronTrigger, CronView, FailingCron,
 };
 pub use self::endpoint::{
-    Access, AnyJson, Content, Endpoint, Form, Json, Method, Names, NoQuery, Octets, Reply, Text,
-    Watch, WatchQuery,
+    Access, AnyJson, Content, Endpoint, Form, Json, Method, Names, NoQuery, Octets, Reply,
+    ResponseBody, Text, Watch, WatchQuery,
 };
 pub use self::instances::InstanceLogQuery;
 pub use self::jobs::{AppendQuery, JobFilter, JobLogQuery, JobView};

@@ -347,7 +347,7 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
         self
     }
 
-    /// Sets the HTTP status on success; the default is 200.
+    /// Sets the HTTP status on success; the default is 200, or 204 without a body.
     #[must_use]
     pub const fn answers(mut self, status: u16) -> Self {
         self.status = status;
