@@ -17,7 +17,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
 
 /// The longest wait for the DNS.
-pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Finds an address of each family for each server: a given one, the one that `ssh` uses, or a public one of its own.
 pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) -> CommandResult {

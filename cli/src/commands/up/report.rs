@@ -11,7 +11,7 @@ use common::routing_table::API_LABEL;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::addresses::{LOOKUP_TIMEOUT, resolve};
+use super::addresses::resolve;
 use super::names::{self, certificates, escape_quota};
 use super::quota::{RETRY_LIMIT, is_exhausted};
 use super::server::Server;
@@ -23,6 +23,11 @@ use crate::error::CommandResult;
 
 /// The longest wait for the first certificate. Let's Encrypt usually takes ten seconds.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The longest wait for a connection to a router. The kernel accepts it even on a busy server, and a firewall never.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait for the router's response. A small server is very busy while it restores its applications.
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A server that is sold with 2 GB has more than this. Builds with Node.js, Java or Rust often need a gigabyte.
 const BUILD_MEMORY_BYTES: u64 = 1536 << 20;
@@ -248,18 +253,7 @@ async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String>
     if resolve(name).await.is_empty() {
         return Err(format!("needs the DNS: {name} has no address from here"));
     }
-    let client = node::http::following_redirects()
-        .no_proxy()
-        .timeout(LOOKUP_TIMEOUT)
-        .build();
-    let probe = async {
-        client?
-            .get(format!("http://{name}:{port}/readyz"))
-            .send()
-            .await?
-            .error_for_status()
-    };
-    probe.await.map(drop).map_err(|_| {
+    probe(name, port).await.map_err(|_| {
         format!(
             "does not work from here: check that {name} leads to port {port} of {}",
             network::list(&server.public)
@@ -267,9 +261,40 @@ async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String>
     })
 }
 
+async fn probe(name: &str, port: u16) -> reqwest::Result<()> {
+    let client = node::http::following_redirects()
+        .no_proxy()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT)
+        .build()?;
+    let request = client.get(format!("http://{name}:{port}/readyz"));
+    request.send().await?.error_for_status().map(drop)
+}
+
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt;
+
     use super::*;
+
+    #[tokio::test]
+    async fn slow_router_is_not_reported_as_unreachable() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let slow_router = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            host::delay(CONNECT_TIMEOUT + Duration::from_secs(1)).await;
+            stream
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .await
+                .unwrap();
+            stream
+        };
+
+        let (result, _stream) = tokio::join!(probe("127.0.0.1", port), slow_router);
+
+        assert!(result.is_ok(), "{result:?}");
+    }
 
     #[test]
     fn only_a_server_with_less_than_2_gb_gets_a_warning() {
