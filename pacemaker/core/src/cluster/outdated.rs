@@ -80,6 +80,11 @@ impl State {
             // Without `--to`, a patch could become a major upgrade.
             let present = application.live_toolchain().and(application.server_major);
             used.upgrade_command = Some(match (tool.default_series, present) {
+                // A standby cannot follow a major upgrade.
+                (Some(major), _) if used.has_ended && application.wanted_standby().is_some() => {
+                    let standby = format!("pm service standby {owner} {service}");
+                    format!("{standby} --off && {command} --to {major} && {standby}")
+                }
                 (Some(major), _) if used.has_ended => format!("{command} --to {major}"),
                 (_, Some(major)) => format!("{command} --to {major}"),
                 _ => command,

@@ -409,7 +409,7 @@ impl State {
         } else if managed.wanted_standby().is_some() {
             let reason = format!(
                 "a standby cannot follow this upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
-                owner.name
+                self.typed(owner.id)
             );
             return Err(RejectionCode::Invalid.with(reason));
         }

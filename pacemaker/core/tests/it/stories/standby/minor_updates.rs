@@ -4,6 +4,7 @@ use common::assignment::AssignedInstance;
 use common::id::{NodeId, VersionNumber};
 use common::instance::InstanceGoal;
 use common::replication::ServerStage;
+use common::toolchain::{Tool, ToolView};
 use pacemaker_core::command::RejectionCode;
 use pacemaker_core::data::UpgradeOutcome;
 use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
@@ -134,4 +135,22 @@ fn update_is_refused_until_the_standby_is_in_sync() {
     let refusal = Fixture::new().world.apply(&upgrade(false)).unwrap_err();
 
     assert_eq!(refusal.code, RejectionCode::Busy);
+}
+
+#[test]
+fn command_for_an_ended_version_removes_the_standby_and_adds_it_again() {
+    let world = Fixture::paired().0.world;
+    let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
+    let mut tool = ToolView {
+        name: postgres.name.to_owned(),
+        version: "9.6".to_owned(),
+        ..ToolView::default()
+    };
+
+    world.state.assess_tool(SERVER, &mut tool, world.now);
+
+    let command = tool.upgrade_command.unwrap();
+    let steps: Vec<_> = command.split(" && ").collect();
+    assert_eq!(steps[0], format!("{} --off", steps[2]));
+    assert!(steps[1].starts_with("pm service upgrade "), "{command}");
 }
