@@ -33,8 +33,8 @@ impl Priority {
         }
     }
 
-    /// The weight of all its runs together, in the units above. Instances get no more than four, because
-    /// the agent competes with them, and it routes their requests and must report in time.
+    /// The weight of all its runs together, in the units above. The weight of instances is low, so that the
+    /// agent has enough processor time to route their requests and to send its reports.
     const fn weight(self) -> u64 {
         match self {
             Self::Serving => 4,

@@ -80,7 +80,7 @@ async fn acme_client_follows_redirects_and_renewal_and_retry_hints() -> Result<(
         let view: CertificatesView = listed.json().ok()?;
         view.missing
             .into_iter()
-            .find(|one| one.name == LIMITED && one.why.contains("too many"))
+            .find(|missing| missing.name == LIMITED && missing.why.contains("too many"))
             .filter(|missing| missing.limited_since.is_some())?
             .again
     });

@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::{CommandError, CommandResult, code};
 
-/// How long the cluster must be healthy without interruption: longer than it takes to notice a silent node.
+/// The time for which the cluster must stay healthy. It is longer than it takes to notice a silent node.
 const STABLE_PERIOD: Duration = Duration::from_secs(4);
 
 /// A node and the way to its machine.

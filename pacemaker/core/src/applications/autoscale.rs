@@ -135,7 +135,7 @@ impl State {
                 && one.seen.state == InstanceState::Running
         });
         let running: Vec<_> = running.collect();
-        let site = version.types().find(|one| one.is_public());
+        let site = version.types().find(|spec| spec.is_public());
         let site = site.and_then(|site| {
             Some((
                 self.backends(version, site).into_iter().next()?,

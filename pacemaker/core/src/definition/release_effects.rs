@@ -14,7 +14,10 @@ use crate::records::definitions::Definition;
 use crate::state::State;
 
 pub(super) fn unpromoted(version: &Version) -> Effect {
-    let text = if version.types().any(|one| one.exclusive && one.is_public()) {
+    let text = if version
+        .types()
+        .any(|spec| spec.exclusive && spec.is_public())
+    {
         "the new release answers no requests until it is promoted, because it keeps files or is exclusive"
     } else {
         "the new release starts next to the current one, which stays as it is"
