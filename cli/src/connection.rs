@@ -32,6 +32,7 @@ use crate::connection::access::{Access, GlobalArguments};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{Format, Output};
 use crate::terminal::progress::Progress;
+use crate::terminal::session;
 use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value::NodeArgument;
 
@@ -114,7 +115,7 @@ impl Connection {
         output: Output,
     ) -> CommandResult<Self> {
         Ok(Self {
-            client: if output.is_json() {
+            client: if output.is_json() && !session::is_mcp() {
                 access.client()?
             } else {
                 access.client()?.reporting_points(report_point)

@@ -5,6 +5,7 @@
 
 mod cause;
 mod node;
+mod passwords;
 
 use std::fmt::Write as _;
 use std::ops::{Deref, DerefMut};
@@ -21,6 +22,7 @@ use pacemaker_client::ROUTER_ANSWERED;
 use serde::Serialize;
 
 pub(crate) use cause::cause_of;
+pub(crate) use passwords::{mask_strings, mask_url_passwords};
 
 /// The lines of output that are shown with an error, so that everything fits on a screen.
 const OUTPUT_LINES_SHOWN: usize = 20;
@@ -327,20 +329,21 @@ impl CommandError {
             text.push_str(next);
             text.push('\n');
         }
-        text
+        mask_url_passwords(&text)
     }
 
     /// The error as a JSON object, for programs.
     pub(crate) fn json(&self) -> String {
-        let mut text = serde_json::json!({ "error": *self.0 }).to_string();
-        text.push('\n');
-        text
+        let mut error = serde_json::json!({ "error": *self.0 });
+        mask_strings(&mut error, &mask_url_passwords);
+        format!("{error}\n")
     }
 }
 
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "could not {}: {}", self.action, self.reason)
+        let text = format!("could not {}: {}", self.action, self.reason);
+        f.write_str(&mask_url_passwords(&text))
     }
 }
 

@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use common::api::ssh_keys::SESSION_VERB;
 
 use crate::command_line::{Arguments, IncompleteLine};
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, mask_url_passwords};
 use crate::terminal::output::Format;
 
 /// Exit code for wrong usage.
@@ -92,7 +92,7 @@ fn finish(words: &[OsString], result: CommandResult) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     if !error.is_reported {
-        let text = if wants_json(words) {
+        let text = if wants_json(words) || terminal::session::is_mcp() {
             error.json()
         } else {
             error.human()
@@ -117,12 +117,15 @@ fn wants_json(words: &[OsString]) -> bool {
 }
 
 fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
-    if !error.use_stderr() || !wants_json(words) {
+    let original = error.render().to_string();
+    let mut text = mask_url_passwords(&original);
+    if error.use_stderr() && wants_json(words) {
+        let reason = text.strip_prefix("error: ").unwrap_or(&text).trim_end();
+        text = CommandError::usage("understand the command", reason).json();
+    } else if !error.use_stderr() || text == original {
+        // Only clap prints in color.
         error.exit();
     }
-    let reason = error.render().to_string();
-    let reason = reason.strip_prefix("error: ").unwrap_or(&reason).trim_end();
-    let text = CommandError::usage("understand the command", reason).json();
     std::io::stderr()
         .lock()
         .write_all(text.as_bytes())

@@ -1,9 +1,17 @@
-//! The facts about an SSH session that verbs need to adapt their input and output.
+//! The facts about an SSH or MCP session that verbs need to adapt their input and output.
 
 use common::api::ssh_keys::{SESSION_COMMAND, SESSION_VERB};
 use common::id::ApplicationName;
 
 use super::value::STANDARD_STREAM;
+
+/// The variable that `pm mcp` sets for its commands.
+pub(crate) const MCP_VARIABLE: &str = "PM_MCP_COMMAND";
+
+/// True if this process runs a command for `pm mcp`.
+pub(crate) fn is_mcp() -> bool {
+    std::env::var_os(MCP_VARIABLE).is_some()
+}
 
 /// True if this process runs the command of an SSH session.
 pub(crate) fn is_active() -> bool {

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod login;
 #[cfg(test)]
+mod mcp;
+#[cfg(test)]
 mod support;
 #[cfg(test)]
 mod usage;

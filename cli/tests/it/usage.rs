@@ -70,3 +70,20 @@ fn completions_exist_for_the_usual_shells() {
         assert!(output.stdout.contains("rollback"), "{shell}");
     }
 }
+
+#[test]
+fn errors_do_not_repeat_the_password_of_a_url() {
+    let home = tempfile::tempdir().unwrap();
+    let url = crate::support::dead_url().replace("://", "://me:open sesame@");
+    let url = url.as_str();
+
+    for words in [&[url][..], &["status", url], &["status", "--url", url]] {
+        for format in ["human", "json"] {
+            let output = pm(home.path(), &[&["--format", format][..], words].concat());
+
+            assert_ne!(output.code, 0);
+            assert!(output.stderr.contains("me:•••@"), "{}", output.stderr);
+            assert!(!output.stderr.contains("sesame"), "{}", output.stderr);
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use agent::random_text;
 use clap::Args;
 use common::api::settings::SettingChange;
-use common::credentials::references::has_reference;
+use common::credentials::references::{has_reference, reveals_secret};
 use common::id::ApplicationName;
 use common::secret::{Secret, is_secret_name};
 use common::settings::{VariableName, VariableNameError};
@@ -44,6 +44,21 @@ pub(crate) struct Assignment {
     pub(crate) name: VariableName,
     /// After it.
     pub(crate) value: Option<String>,
+}
+
+impl Assignment {
+    /// True if the value is stored as a secret. That includes whatever `pm mcp` masks, or its next conversation would
+    /// show the value.
+    fn is_secret(&self, action: &str) -> CommandResult<bool> {
+        let (name, value) = (&self.name, self.value.as_deref().unwrap_or_default());
+        let is_masked = session::is_mcp() && reveals_secret(name.as_str(), value);
+        if is_masked && has_reference(value) {
+            let reason = format!("`{name}` contains a secret, and secrets cannot have references");
+            let next = "write the value without references, or give the secret its own variable";
+            return Err(CommandError::usage(action, reason).next(next));
+        }
+        Ok(is_masked || self.value.is_none())
+    }
 }
 
 impl std::str::FromStr for Assignment {
@@ -100,7 +115,9 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     }
     for setting in &arguments.settings {
         let name = &setting.name;
+        let is_secret = setting.is_secret(&action)?;
         let value = match &setting.value {
+            Some(value) if is_secret => Secret::new(value.clone()),
             Some(value) => {
                 if is_secret_name(name.as_str()) && !value.is_empty() && !has_reference(value) {
                     connection.inform(&format!(
@@ -123,7 +140,7 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
             name: name.clone(),
             instance_type: arguments.target.instance_type.clone(),
             value: Some(value),
-            is_secret: setting.value.is_none(),
+            is_secret,
         });
     }
     let target = &arguments.target;

@@ -34,7 +34,7 @@ async def work(session):
 
     # This error quotes all of the name.
     long = await call("inspect", "status", "é" * 50_000, fails=True)
-    assert "[the beginning is cut]" in long and len(long.encode()) < 40_000, len(long)
+    assert "[the middle is left out]" in long and len(long.encode()) < 40_000, len(long)
 
     assert "laura" in await call("inspect", "status", "shop")
     assert "approval_required" in await call("change", "app", "delete", "shop", "--yes", fails=True)

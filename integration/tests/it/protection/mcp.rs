@@ -8,6 +8,20 @@ use tokio::process::Command;
 use super::protect;
 use crate::support::{body, deploy};
 
+/// Runs a script that uses the client, and fails if the script does.
+async fn run_agent(dev: &DevProcess, script: &str, project: &TestApp) -> Result<()> {
+    let output = Command::new(need::MCP_CLIENT.path())
+        .args(["-c", script])
+        .arg(pm_program()?)
+        .arg(project.argument()?)
+        .env("XDG_CONFIG_HOME", dev.config_home())
+        .output()
+        .await?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{errors}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn agent_fixes_a_broken_project_and_cannot_delete_a_protected_one() -> Result<()> {
     require(&[need::BUSYBOX]);
@@ -22,21 +36,8 @@ async fn agent_fixes_a_broken_project_and_cannot_delete_a_protected_one() -> Res
     blog.file("index.html", "fixed")?;
     blog.file("start", "echo \"key: $API_KEY\"; test \"$API_KEY\" || { echo API_KEY is missing; exit 1; }; exec busybox httpd -f -p $PORT")?;
 
-    let mut agent = Command::new(need::MCP_CLIENT.path());
-    agent
-        .args(["-c", include_str!("agent.py")])
-        .arg(pm_program()?)
-        .arg(blog.argument()?);
-    let output = agent
-        .env("XDG_CONFIG_HOME", dev.config_home())
-        .output()
-        .await?;
+    run_agent(&dev, include_str!("agent.py"), &blog).await?;
 
-    ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
     assert_eq!(body(&dev, "blog").await?, "fixed");
     assert!(dev.application("shop").await?.current.is_some());
     assert!(
@@ -45,6 +46,25 @@ async fn agent_fixes_a_broken_project_and_cannot_delete_a_protected_one() -> Res
             .text()
             .contains("# Protecting an application")
     );
+    dev.mark_passed();
+    Ok(())
+}
+
+/// B17, B18, X13
+#[tokio::test]
+async fn agent_gets_usable_answers_about_thirty_applications() -> Result<()> {
+    require(&[need::BUSYBOX, need::MCP_CLIENT]);
+    let dev = DevProcess::start().await?;
+    for number in 0..30 {
+        let site = TestApp::command(&format!("site-{number}"), "busybox httpd -f -p %(port)d")?;
+        deploy(&dev, &site).await?;
+    }
+    protect(&dev, "site-0").await?;
+    let slow = TestApp::command("slow", "busybox tail -f /dev/null")?;
+
+    run_agent(&dev, include_str!("busy_agent.py"), &slow).await?;
+
+    assert!(dev.application("slow").await?.current.is_none());
     dev.mark_passed();
     Ok(())
 }
