@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-use integration::{DevProcess, eventually};
+use integration::{DevProcess, TestApp, eventually};
 use testing::{need, require};
 
 use crate::sources::git;
@@ -179,6 +179,25 @@ services:
     assert!(
         services.contains("shop") && !services.contains("blog"),
         "{services}"
+    );
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn ignored_database_is_not_mistaken_for_an_uploaded_one() -> Result<()> {
+    let dev = DevProcess::start().await?;
+    let mut site = TestApp::site("wiki", "a page")?;
+    site.set("/application/keep", serde_json::json!(["db.sqlite3"]))?;
+    let source = Path::new(site.argument()?);
+    fs::write(source.join(".pmignore"), "db.sqlite3\n")?;
+    fs::write(source.join("db.sqlite3"), "")?;
+
+    let output = dev.pm(&["deploy", site.argument()?]).await?.stderr;
+
+    assert!(
+        output.contains("your local db.sqlite3 is ignored"),
+        "{output}"
     );
     dev.mark_passed();
     Ok(())

@@ -68,6 +68,10 @@ impl Package {
         })
         .await?;
         check_mounted(&contents, &mounted, action)?;
+        let kept = manifest.checked.spec.keep.iter().map(ToString::to_string);
+        let local_data: Vec<_> = kept
+            .filter(|path| is_left_out(&contents, directory, Path::new(path)))
+            .collect();
         let file = TemporaryFile::new().map_err(|error| {
             CommandError::file(format!("{action}: make a temporary file"), &error)
         })?;
@@ -83,6 +87,9 @@ impl Package {
 
         let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
         notices.extend(hidden);
+        notices.extend(local_data.iter().map(|path| {
+            format!("your local {path} is ignored and not uploaded; the application keeps its own")
+        }));
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));
         notices.extend(
             git_ignored
@@ -204,6 +211,11 @@ fn list_project(
     let contents = Contents::from_project(source, &exemptions)?;
     let notice = hidden_notice(contents.hidden_by_gitignore(), &contexts);
     Ok((contents, notice))
+}
+
+/// True if the project has a file at this path, but its package does not.
+fn is_left_out(contents: &Contents, directory: &Path, path: &Path) -> bool {
+    path.is_relative() && directory.join(path).is_file() && !contents.has(path)
 }
 
 /// Refuses a package with which an image could not start.
