@@ -189,6 +189,7 @@ features! {
         CertificateLimits: "recording the rate limits of an authority",
         MinorUpdates: "minor updates of a database with a standby",
         FoundData: "keeping found data before a change, files of any name, and a chosen version of a file",
+        HeldCommits: "remembering why a commit is not live, and renewing the credentials of a repository",
     ],
 }
 

@@ -45,4 +45,5 @@ pub(crate) use self::checks::{check_busy, check_idle};
 pub use self::deploy::Deployed;
 pub use self::packages::no_package;
 pub use self::repository::DueFetch;
+pub use self::repository::watch::FinishedLook;
 pub(crate) use self::warm::plan_warm;

@@ -60,7 +60,7 @@ commands! {
     applications::lost { StartEmpty }
     applications::old_packages { DropVersions, ForgetDeleted }
     applications::packages { CommitPackage, ForgetPackages }
-    applications::repository { ConnectRepository, WantFetch, #[serde(rename = "NoteFetch")] RecordFetch }
+    applications::repository { ConnectRepository, RenewRepositoryKeys, WantFetch, #[serde(rename = "NoteFetch")] RecordFetch }
     applications::repository::watch { RecordLook, RecordHook }
     applications::restart { Restart }
     applications::rules { ChangeRule }

@@ -1,11 +1,13 @@
 //! The repository that an application is deployed from after each push.
 //!
 //! ```text
-//! a hook, or a person ──► WantFetch ──the leader's task fetches and deploys──► NoteFetch
+//! a person, or a pull request's webhook ──► WantFetch ──the leader's task fetches and deploys──► NoteFetch
+//! the branch's webhook ──► WantFetch ──► a look (`watch`), which decides
 //! ```
 //! A request names a branch, and never a commit. So a webhook that arrives twice, late or out of order still leads to
 //! the newest commit. The request stays until a leader has completed it, even if others die in between.
 
+mod held;
 pub(crate) mod watch;
 
 use common::api::repositories::{FetchView, MAIN_BRANCH, RepositoryView};
@@ -24,6 +26,7 @@ use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::records::repositories::{BRANCH, FetchRecord, PendingFetch, Repository, Watch};
+use crate::records::settings::Sealed;
 use crate::state::State;
 use crate::text::{tail, truncate, truncate_message};
 use crate::transition::Transition;
@@ -37,6 +40,15 @@ pub struct ConnectRepository {
     pub application: ApplicationName,
     /// The repository. None disconnects the application.
     pub repository: Option<Repository>,
+}
+
+/// Replaces the credentials of a repository, and nothing else.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenewRepositoryKeys {
+    /// The application.
+    pub application: ApplicationId,
+    /// As in [`Repository`].
+    pub secrets: Sealed,
 }
 
 /// Requests a fetch, because there are new commits.
@@ -140,11 +152,11 @@ impl LogCommand for ConnectRepository {
                 return Err(RejectionCode::LimitExceeded.with(reason));
             }
         }
-        let workspace = workspace.id;
+        let (workspace, remembers) = (workspace.id, state.supports(Feature::HeldCommits));
         let known = state.application_by_name(workspace, &self.application);
         let mut repository = self.repository.clone().map(Box::new);
         if let Some(repository) = &mut repository
-            && repository.watch.is_active()
+            && (remembers || repository.watch.is_active())
         {
             // A look that is under way has the old settings.
             repository.watch.changed = change.index();
@@ -169,14 +181,41 @@ impl LogCommand for ConnectRepository {
             (Some((id, true)), None) => change.remove_application_record(id),
             (Some((id, _)), repository) => {
                 if let Some(application) = change.application(id) {
+                    let deployed = application.deployed_commit();
                     let before = application.repository.take();
                     application.repository = repository.map(|mut repository| {
+                        if remembers && let Some(before) = &before {
+                            repository.remember(before);
+                            repository.watch.deployed = deployed;
+                        }
                         // Previews that must be removed are still pending.
                         repository.wanted = before.map(|one| one.wanted).unwrap_or_default();
                         repository
                     });
                 }
             }
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl LogCommand for RenewRepositoryKeys {
+    fn needs(&self) -> Option<Feature> {
+        Some(Feature::HeldCommits)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        let text = "renewed the credentials of its repository";
+        Some(AuditMessage::application(self.application, text))
+    }
+
+    fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
+        change.state.repository(self.application)?;
+        let index = change.index();
+        let application = change.application(self.application);
+        if let Some(repository) = application.and_then(|known| known.repository.as_mut()) {
+            repository.secrets = self.secrets.clone();
+            (repository.watch.failing, repository.watch.changed) = (None, index);
         }
         Ok(Outcome::Done)
     }
@@ -196,6 +235,7 @@ impl LogCommand for WantFetch {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let requested = change.index();
+        let always_looks = change.state.supports(Feature::HeldCommits);
         let name = change
             .state
             .find_application(self.application)?
@@ -205,10 +245,11 @@ impl LogCommand for WantFetch {
         let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
             return Err(no_repository(&name));
         };
-        if self.pull_request == BRANCH && repository.watch.is_active() {
+        if self.pull_request == BRANCH && (always_looks || repository.watch.is_active()) {
             repository.watch.changed = requested;
-            // Only a user can skip the checks.
-            if repository.watch.waits_for_checks && self.forge.is_some() {
+            // Only a user can skip the checks, or undo a rollback.
+            if (always_looks || repository.watch.waits_for_checks) && self.forge.is_some() {
+                repository.watch.sender = if always_looks { self.forge } else { None };
                 repository.watch.is_asked = true;
                 return Ok(Outcome::Done);
             }
@@ -243,6 +284,9 @@ impl LogCommand for RecordFetch {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (ended, index) = (change.now(), change.index());
+        let remembers = change.state.supports(Feature::HeldCommits);
+        let known = change.state.applications.get(&self.application);
+        let deployed = known.and_then(|known| known.deployed_by(&self.fetched));
         let application = change.application(self.application);
         let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
             return Err(stale(
@@ -261,8 +305,11 @@ impl LogCommand for RecordFetch {
             repository.fetches.retain(|one| one.pull_request != number);
             return Ok(Outcome::Done);
         }
-        if self.pull_request == BRANCH {
+        if self.pull_request == BRANCH && (remembers || repository.watch.is_active()) {
             repository.note_fetch(&self.fetched, ended, index);
+        }
+        if self.pull_request == BRANCH && remembers && deployed.is_some() {
+            repository.watch.deployed = deployed;
         }
         let failure = self.failure.as_ref();
         repository.fetches.push(FetchRecord {
@@ -330,7 +377,7 @@ impl State {
 impl Repository {
     /// The repository as the API shows it. `hook` is the URL for webhooks.
     #[must_use]
-    pub fn view(&self, application: ApplicationId, hook: String) -> RepositoryView {
+    pub fn view(&self, state: &State, application: ApplicationId, hook: String) -> RepositoryView {
         let source = |pull_request: u64| match (pull_request, &self.branch) {
             (BRANCH, Some(branch)) => branch.clone(),
             (BRANCH, None) => MAIN_BRANCH.to_owned(),
@@ -356,7 +403,7 @@ impl Repository {
             waits_for_checks: self.watch.waits_for_checks,
             hook_forge: self.watch.hook_forge,
             hook_failure: None,
-            not_live: self.explain(),
+            not_live: state.held_commit(application).map(|held| held.reason),
         }
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use common::forge::Forge;
-use common::forge::checks::Verdict;
+use common::forge::verdict::Verdict;
 use common::id::Generation;
 use common::repository::{FetchError, Fetched, ProjectFolder};
+use common::revision::Revision;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,35 @@ pub struct Watch {
     pub head: Option<Head>,
     /// Since when and why the looks fail.
     pub failing: Option<(Timestamp, String)>,
+    /// What the looks have learned about the repository.
+    #[serde(default, skip_serializing_if = "common::rules::is_default")]
+    pub findings: LookFindings,
+    /// The commit that the branch last deployed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployed: Option<DeployedCommit>,
+    /// The forge that sent the last webhook. It gets the results of deployments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender: Option<Forge>,
+}
+
+/// The facts about a repository that outlast its newest commit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LookFindings {
+    /// True once a commit has had checks.
+    pub has_checks: bool,
+    /// True if the looks fail because the credentials are refused.
+    pub is_refused: bool,
+    /// The URL to which the forge redirects.
+    pub renamed_to: Option<String>,
+}
+
+/// A commit that was deployed from the branch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeployedCommit {
+    /// Its ID.
+    pub commit: String,
+    /// The revision of the resulting release. It is an older commit if the application's folder had not changed.
+    pub release: Option<Revision>,
 }
 
 /// The newest commit of a branch.

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::forge::checks::Verdict;
-use common::id::ApplicationId;
+use common::forge::verdict::Verdict;
+use common::id::{ApplicationId, Generation};
 use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
 use common::secret::Secret;
 use common::time::Span;
 use futures_util::stream;
 use host::Interval;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, RecordLook};
+use pacemaker_core::applications::FinishedLook;
+use pacemaker_core::command::Command;
 use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
 use pacemaker_core::records::users::Scope;
 use parking_lot::Mutex;
@@ -46,6 +47,8 @@ struct LastLook {
     at: Instant,
     /// The pause that the forge has asked for, or that follows a failure.
     pause: Duration,
+    /// The last log index before it.
+    began: Generation,
 }
 
 impl RepositoryWatches {
@@ -56,60 +59,30 @@ impl RepositoryWatches {
         }
     }
 
-    async fn look(&self, id: ApplicationId) -> Duration {
+    async fn look(&self, id: ApplicationId, began: Generation) -> Duration {
         let context = &self.repositories.context;
-        let known =
-            context.read(|state| Some((state.applied(), state.repository(id).ok()?.clone())));
-        let Some((began, repository)) = known else {
+        let Some(repository) = context.read(|state| state.repository(id).ok().cloned()) else {
             return Duration::ZERO;
         };
-        let watch = &repository.watch;
-        let action = if watch.waits_for_checks {
-            let passed = watch
-                .head
-                .as_ref()
-                .filter(|head| head.verdict == Verdict::Deploy);
-            ForgeAction::ReadChecks {
-                except: passed.map(|head| head.commit.clone()),
-            }
-        } else {
-            ForgeAction::FindCommit
+        let action = repository.watch.action();
+        let look = FinishedLook {
+            began,
+            result: self.repositories.ask_forge(id, &repository, action).await,
+            least_wait: Span::seconds(CHECKS.get().as_secs()),
         };
-        let result = self.repositories.ask_forge(id, &repository, action).await;
-        let now = context.replica.now();
-        let outcome = match (result.error, result.commit) {
-            (None, Some(commit)) if watch.waits_for_checks => {
-                let known = watch.head.as_ref().filter(|head| head.commit == commit);
-                let waited = known.map_or(Span(0), |head| now.since(head.seen));
-                Ok((
-                    commit,
-                    result
-                        .checks
-                        .verdict(waited, Span::seconds(CHECKS.get().as_secs())),
-                ))
-            }
-            (None, Some(commit)) => Ok((commit, Verdict::Deploy)),
-            (error, _) => Err(error.unwrap_or_default().why),
-        };
-        let mut usual = if outcome.is_ok() {
+        let mut usual = if look.result.error.is_none() {
             Duration::ZERO
         } else {
             CHECKS.get()
         };
-        let look = RecordLook {
-            application: id,
-            began,
-            forge: result.forge,
-            outcome,
-        };
-        let has_effect = |state: &State| look.effect(state.applications().get(&id)?, now);
-        if context.read(has_effect).is_some()
+        let now = context.replica.now();
+        if let Some(look) = context.read(|state| state.judge_look(id, &look, now))
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
         {
             tracing::debug!(application = %id, %error, "could not record a look at a repository: the next one follows");
             usual = CHECKS.get();
         }
-        result
+        look.result
             .retry_after
             .map_or(usual, Duration::from_secs)
             .min(PAUSE_MAX)
@@ -117,14 +90,15 @@ impl RepositoryWatches {
 }
 
 /// The time between two looks; none if only a webhook causes the next.
-fn interval(watch: &Watch) -> Option<Duration> {
+fn interval(watch: &Watch, last: &LastLook) -> Option<Duration> {
     match watch.head.as_ref().map(|head| &head.verdict) {
+        _ if watch.is_asked && watch.changed > last.began => Some(Duration::ZERO),
         _ if watch.failing.is_some() => Some(POLL.get()),
         _ if watch.is_asked => Some(Duration::ZERO),
         Some(Verdict::Wait(_)) => Some(CHECKS.get()),
         // A check may be repeated.
-        Some(Verdict::Failed(_) | Verdict::TimedOut(_)) => Some(POLL.get()),
-        Some(Verdict::Deploy) | None => watch.polls.then(|| POLL.get()),
+        Some(Verdict::Failed(_) | Verdict::TimedOut(_) | Verdict::Unchecked) => Some(POLL.get()),
+        Some(Verdict::Deploy | Verdict::Earlier) | None => watch.polls.then(|| POLL.get()),
     }
 }
 
@@ -138,29 +112,23 @@ impl Duty for RepositoryWatches {
         let mut looks = self.looks.lock();
         looks.retain(|id, _| state.repository(*id).is_ok());
         let due = state.applications().iter().filter_map(|(id, application)| {
-            let repository = application
-                .repository
-                .as_ref()
-                .filter(|repository| repository.watch.is_active())?;
+            let repository = application.repository.as_ref()?;
             let last = looks.entry(*id).or_insert_with(|| LastLook {
                 at: Instant::now(),
                 pause: Duration::ZERO,
+                began: Generation(0),
             });
-            let is_due = last.at.elapsed() >= interval(&repository.watch)?.max(last.pause);
+            let is_due = last.at.elapsed() >= interval(&repository.watch, last)?.max(last.pause);
             (is_due && !repository.wanted.contains_key(&BRANCH)).then_some((*id, *id))
         });
         due.collect()
     }
 
     async fn attempt(&self, id: &mut ApplicationId) -> AttemptOutcome {
-        let pause = self.look(*id).await;
-        self.looks.lock().insert(
-            *id,
-            LastLook {
-                at: Instant::now(),
-                pause,
-            },
-        );
+        let began = self.repositories.context.read(State::applied);
+        let pause = self.look(*id, began).await;
+        let at = Instant::now();
+        self.looks.lock().insert(*id, LastLook { at, pause, began });
         AttemptOutcome::Done
     }
 }

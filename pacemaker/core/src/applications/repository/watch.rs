@@ -1,25 +1,25 @@
 //! Polling a repository, and waiting for the checks of its newest commit.
 //!
 //! ```text
-//! an interval, or a webhook if checks count ──► the leader's task looks ──► RecordLook ──► a pending fetch
+//! an interval, or a webhook ──► the leader's task looks ──► RecordLook ──► a pending fetch
 //! ```
 //! Only the newest commit is recorded, so a newer one replaces one that waits.
 
 use std::collections::BTreeMap;
 
-use common::api::ProblemCode;
 use common::forge::Forge;
-use common::forge::checks::Verdict;
+use common::forge::checks::Checks;
+use common::forge::verdict::{Candidate, Verdict, decide};
 use common::id::{ApplicationId, Generation};
 use common::protocol::Feature;
-use common::repository::{FetchError, Fetched};
+use common::repository::{FetchError, Fetched, ForgeAction, ForgeResult};
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
-use crate::records::repositories::{BRANCH, Head, PendingFetch, Repository, Watch};
+use crate::records::repositories::{BRANCH, Head, LookFindings, PendingFetch, Repository, Watch};
 use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
@@ -40,6 +40,20 @@ pub struct RecordLook {
     pub forge: Option<Forge>,
     /// The newest commit and the verdict of its checks, or why they could not be read.
     pub outcome: Result<(String, Verdict), String>,
+    /// What is known about the repository after the look. Older leaders send none, and judge only the checks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<LookFindings>,
+}
+
+/// A look that has ended, and is yet to be judged.
+#[derive(Clone, Debug)]
+pub struct FinishedLook {
+    /// The last log index before the look.
+    pub began: Generation,
+    /// What the forge has said.
+    pub result: ForgeResult,
+    /// As in [`Candidate`].
+    pub least_wait: Span,
 }
 
 /// Records that the cluster has created the webhook.
@@ -55,7 +69,8 @@ pub struct RecordHook {
 
 impl LogCommand for RecordLook {
     fn needs(&self) -> Option<Feature> {
-        Some(Feature::RepositoryWatches)
+        let findings = self.findings.as_ref().map(|_| Feature::HeldCommits);
+        findings.or(Some(Feature::RepositoryWatches))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -68,6 +83,9 @@ impl LogCommand for RecordLook {
         let Some((watch, commit)) = self.effect(application, now) else {
             return Ok(Outcome::Done);
         };
+        // The branch may return to a commit that was rolled back before the fetch begins.
+        let is_overruled = commit.iter().any(|commit| application.is_overruled(commit));
+        let is_pinned = watch.waits_for_checks || (self.findings.is_some() && is_overruled);
         if let Some(repository) = change
             .application(self.application)
             .and_then(|known| known.repository.as_mut())
@@ -76,8 +94,8 @@ impl LogCommand for RecordLook {
                 asked: index,
                 branch: None,
                 is_closed: false,
-                forge: self.forge.or(watch.hook_forge),
-                commit: watch.waits_for_checks.then_some(commit),
+                forge: self.forge.or(watch.hook_forge).or(watch.sender),
+                commit: is_pinned.then_some(commit),
             });
             repository.wanted.extend(fetch.map(|fetch| (BRANCH, fetch)));
             repository.watch = watch;
@@ -86,19 +104,63 @@ impl LogCommand for RecordLook {
     }
 }
 
+impl State {
+    /// Judges a look at an application's repository. None if it changes nothing, as most looks do.
+    #[must_use]
+    pub fn judge_look(
+        &self,
+        id: ApplicationId,
+        look: &FinishedLook,
+        now: Timestamp,
+    ) -> Option<RecordLook> {
+        let (application, result) = (self.applications.get(&id)?, &look.result);
+        let watch = &application.repository.as_ref()?.watch;
+        let remembers = self.supports(Feature::HeldCommits);
+        let mut findings = watch.findings.clone();
+        findings.has_checks = watch.expects_checks() || result.checks != Checks::default();
+        let outcome = if let (None, Some(commit)) = (&result.error, &result.commit) {
+            findings.renamed_to = result.renamed_to.as_deref().map(truncate_message);
+            let known = watch.head.as_ref().filter(|head| head.commit == *commit);
+            let is_overruled = application.is_overruled(commit);
+            let mut lineage = result.parent.iter().chain([commit]);
+            let verdict = decide(&Candidate {
+                checks: watch.waits_for_checks.then_some(&result.checks),
+                previous: known.map(|head| &head.verdict),
+                waited: known.map_or(Span(0), |head| now.since(head.seen)),
+                least_wait: look.least_wait,
+                is_asked: watch.is_asked,
+                is_overruled,
+                follows_live: !is_overruled && lineage.any(|commit| application.is_live(commit)),
+                // These two lead to verdicts that older pacemakers cannot read.
+                was_deployed: remembers && has_seen(application, commit),
+                expects_checks: remembers && findings.has_checks,
+            });
+            Ok((commit.clone(), verdict))
+        } else {
+            let error = result.error.clone().unwrap_or_default();
+            findings.is_refused = error.code == FetchError::ACCESS_REFUSED;
+            Err(error.why)
+        };
+        let record = RecordLook {
+            application: id,
+            began: look.began,
+            forge: result.forge,
+            outcome,
+            findings: remembers.then_some(findings),
+        };
+        record.effect(application, now).is_some().then_some(record)
+    }
+}
+
 impl RecordLook {
     /// The watch after this look, and the commit to deploy. None if nothing changes, as after most looks.
-    #[must_use]
-    pub fn effect(
-        &self,
-        application: &Application,
-        now: Timestamp,
-    ) -> Option<(Watch, Option<String>)> {
+    fn effect(&self, application: &Application, now: Timestamp) -> Option<(Watch, Option<String>)> {
         let repository = application.repository.as_ref()?;
         if repository.watch.changed > self.began || repository.wanted.contains_key(&BRANCH) {
             return None;
         }
         let mut watch = repository.watch.clone();
+        watch.findings = self.findings.clone().unwrap_or(watch.findings);
         let mut wanted = None;
         match &self.outcome {
             Err(reason) => {
@@ -109,6 +171,7 @@ impl RecordLook {
                 let known = watch.head.take().filter(|head| head.commit == *commit);
                 let is_new = match &known {
                     Some(head) => head.verdict != Verdict::Deploy,
+                    None if self.findings.is_some() => true,
                     None => watch.is_asked || !has_seen(application, commit),
                 };
                 wanted = (is_new && *verdict == Verdict::Deploy).then(|| commit.clone());
@@ -140,10 +203,10 @@ fn has_seen(application: &Application, commit: &str) -> bool {
         .versions
         .values()
         .map(|version| &version.revision);
-    fetched
-        .chain(released)
-        .flatten()
-        .any(|revision| revision.commit == commit)
+    let mut revisions = fetched.chain(released).flatten();
+    let last = application.deployed_commit();
+    revisions.any(|revision| revision.commit == commit)
+        || last.is_some_and(|last| last.commit == commit)
 }
 
 impl LogCommand for RecordHook {
@@ -168,10 +231,31 @@ impl LogCommand for RecordHook {
 }
 
 impl Watch {
-    /// True if the cluster looks at the repository.
+    /// True if the cluster looks at the repository even without a webhook.
     #[must_use]
     pub const fn is_active(&self) -> bool {
         self.polls || self.waits_for_checks
+    }
+
+    /// What the next look asks the forge.
+    #[must_use]
+    pub fn action(&self) -> ForgeAction {
+        if !self.waits_for_checks {
+            return ForgeAction::FindCommit;
+        }
+        let head = self.head.as_ref();
+        let settled = head.filter(|head| {
+            !self.is_asked && matches!(head.verdict, Verdict::Deploy | Verdict::Earlier)
+        });
+        let except = settled.map(|head| head.commit.clone());
+        ForgeAction::ReadChecks { except }
+    }
+
+    /// True if the branch is known to have checks. Older programs recorded only the last verdict.
+    fn expects_checks(&self) -> bool {
+        let verdict = self.head.as_ref().map(|head| &head.verdict);
+        self.findings.has_checks
+            || matches!(verdict, Some(Verdict::Failed(_) | Verdict::TimedOut(_)))
     }
 
     /// True once the looks have failed for too long.
@@ -186,9 +270,6 @@ impl Repository {
     /// Remembers the commit of a fetch of the branch, whatever became of it. If the fetch got none, as when the forge
     /// was down, the next look finds the commit again.
     pub(super) fn note_fetch(&mut self, fetched: &Fetched, seen: Timestamp, index: Generation) {
-        if !self.watch.is_active() {
-            return;
-        }
         let earlier = self
             .fetches
             .iter()
@@ -210,6 +291,23 @@ impl Repository {
             }
             None if failures < FETCH_RETRIES => watch.head = None,
             None => {}
+        }
+    }
+
+    /// Takes over what the connection that it replaces has learned.
+    pub(super) fn remember(&mut self, before: &Self) {
+        let watch = &mut self.watch;
+        watch.is_asked |= before.watch.is_asked;
+        watch.findings.has_checks = watch.waits_for_checks && before.watch.expects_checks();
+        watch.head = None;
+        if self.url == before.url && self.branch == before.branch && self.folder == before.folder {
+            self.fetches.clone_from(&before.fetches);
+            // The next look tries a failed deployment again.
+            let is_retried = watch.is_asked && before.last_error().is_some();
+            let head = before.watch.head.clone();
+            watch.head = head.filter(|head| !is_retried || head.verdict != Verdict::Deploy);
+            // A commit that its checks have held back need not wait for the next poll.
+            watch.is_asked |= before.watch.waits_for_checks;
         }
     }
 
@@ -236,44 +334,5 @@ impl Repository {
             .rfind(|fetch| fetch.pull_request == BRANCH)?
             .error
             .as_ref()
-    }
-
-    /// Why the newest commit is not live.
-    pub(super) fn explain(&self) -> Option<String> {
-        if self.wanted.contains_key(&BRANCH) {
-            return None;
-        }
-        if let Some((since, reason)) = &self.watch.failing {
-            return Some(format!(
-                "the repository could not be read since {since}: {reason}"
-            ));
-        }
-        let held = self.watch.head.as_ref().and_then(
-            |Head {
-                 commit, verdict, ..
-             }| {
-                let reason = match verdict {
-                    Verdict::Deploy => return None,
-                    Verdict::Wait(names) if names.is_empty() => {
-                        "is waiting for its first check".to_owned()
-                    }
-                    Verdict::Wait(names) => format!("is waiting for its checks: {names}"),
-                    Verdict::Failed(names) => format!("has failed its checks: {names}"),
-                    Verdict::TimedOut(names) => {
-                        format!("has checks that did not end within two hours: {names}")
-                    }
-                };
-                Some(format!("commit {commit:.7} {reason}"))
-            },
-        );
-        held.or_else(|| {
-            let error = self.last_error()?;
-            let reason = error.why.lines().next()?;
-            Some(if error.code == ProblemCode::ApprovalRequired.as_str() {
-                format!("the last deployment needs an approval, and then `pm repository fetch`: {reason}")
-            } else {
-                format!("the last deployment failed: {reason}")
-            })
-        })
     }
 }

@@ -1,6 +1,8 @@
 //! The cluster looks at a repository for new commits.
 
-use common::forge::checks::Verdict;
+mod simulation;
+
+use common::forge::verdict::Verdict;
 use common::id::{ApplicationId, Generation};
 use common::repository::Fetched;
 use common::revision::Revision;
@@ -29,6 +31,7 @@ fn look(world: &mut World, application: ApplicationId, began: Generation) -> Opt
         began,
         forge: None,
         outcome,
+        findings: None,
     };
     world.apply(&Command::RecordLook(look)).unwrap();
     let wanted = &world.state.repository(application).unwrap().wanted;
@@ -92,6 +95,7 @@ fn repository_that_fails_for_an_hour_is_reported() {
         began: world.state.applied(),
         forge: None,
         outcome: Err("the token has expired".to_owned()),
+        findings: None,
     };
     world.apply(&Command::RecordLook(failed)).unwrap();
     let failed_at = world.now;

@@ -1,0 +1,164 @@
+//! Decides whether the newest commit of a branch may go live.
+
+use serde::{Deserialize, Serialize};
+
+use super::checks::Checks;
+use crate::time::Span;
+
+/// The longest wait for a commit's first check. CI systems announce theirs within seconds.
+const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
+/// How long a check may take before it counts as failed: longer than most CI systems allow a job.
+const CHECK_TIMEOUT: Span = Span::seconds(2 * 3_600);
+/// The checks that a message names.
+const NAMED_MAX: usize = 5;
+
+/// What happens to a commit. Texts list the names of checks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    /// It is deployed, once.
+    Deploy,
+    /// It waits for these checks; for the first one if the text is empty.
+    Wait(String),
+    /// These checks have failed.
+    Failed(String),
+    /// These checks have not ended in time.
+    TimedOut(String),
+    /// It has no checks, and may bring along commits that have not passed theirs.
+    Unchecked,
+    /// It was deployed before, and the branch has returned to it.
+    Earlier,
+}
+
+/// Everything that decides about the newest commit of a branch.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate<'a> {
+    /// Its checks; none if the application does not wait for checks.
+    pub checks: Option<&'a Checks>,
+    /// The verdict of the last look, if that found the same commit.
+    pub previous: Option<&'a Verdict>,
+    /// The time since the cluster first saw it.
+    pub waited: Span,
+    /// Passed checks count only after this time, because a quick check can end before a slow one is listed.
+    pub least_wait: Span,
+    /// True if a webhook or a new connection has caused the look, and not a poll.
+    pub is_asked: bool,
+    /// True if the cluster has deployed it before, or tried to.
+    pub was_deployed: bool,
+    /// True if a rollback or a manual deployment has replaced what the branch last deployed.
+    pub is_overruled: bool,
+    /// True if it is the live commit, or if that is its only parent.
+    pub follows_live: bool,
+    /// True if earlier commits of the branch had checks.
+    pub expects_checks: bool,
+}
+
+/// Decides whether a commit may go live without a person.
+#[must_use]
+pub fn decide(commit: &Candidate<'_>) -> Verdict {
+    let is_earlier = match commit.previous {
+        Some(Verdict::Deploy) => return Verdict::Deploy,
+        Some(Verdict::Earlier) => commit.is_overruled || !commit.is_asked,
+        None => commit.was_deployed && (commit.is_overruled || !commit.is_asked),
+        Some(_) => commit.was_deployed && commit.is_overruled,
+    };
+    if is_earlier {
+        return Verdict::Earlier;
+    }
+    let Some(checks) = commit.checks else {
+        return Verdict::Deploy;
+    };
+    match (&checks.failed[..], &checks.pending[..]) {
+        ([], []) if !checks.has_passed => without_checks(commit),
+        ([], []) if commit.waited < commit.least_wait => {
+            Verdict::Wait("any that have not started".to_owned())
+        }
+        ([], []) => Verdict::Deploy,
+        ([], pending) if commit.waited < CHECK_TIMEOUT => Verdict::Wait(list(pending)),
+        ([], pending) => Verdict::TimedOut(list(pending)),
+        (failed, _) => Verdict::Failed(list(failed)),
+    }
+}
+
+fn without_checks(commit: &Candidate<'_>) -> Verdict {
+    match commit.previous {
+        // Deleting a failed run does not make it pass.
+        Some(failure @ (Verdict::Failed(_) | Verdict::TimedOut(_))) => failure.clone(),
+        _ if commit.waited < FIRST_CHECK_WAIT => Verdict::Wait(String::new()),
+        // The last verdict would not be enough: the cluster may never have seen the commit below this one.
+        _ if commit.expects_checks && !commit.follows_live => Verdict::Unchecked,
+        _ => Verdict::Deploy,
+    }
+}
+
+fn list(names: &[String]) -> String {
+    let mut names = names.to_vec();
+    names.sort_unstable();
+    names.truncate(NAMED_MAX);
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn verdict(states: &[&str], minutes: u64, adjust: impl Fn(&mut Candidate<'_>)) -> Verdict {
+        let mut checks = Checks::default();
+        for state in states {
+            checks.add(&json!({ "context": "ci", "status": state }));
+        }
+        let mut commit = Candidate {
+            checks: Some(&checks),
+            previous: None,
+            waited: Span::seconds(minutes.saturating_mul(60)),
+            least_wait: Span::seconds(30),
+            is_asked: false,
+            was_deployed: false,
+            is_overruled: false,
+            follows_live: false,
+            expects_checks: true,
+        };
+        adjust(&mut commit);
+        decide(&commit)
+    }
+
+    #[test]
+    fn commit_waits_for_its_checks_but_not_forever() {
+        let after = |states: &[&str], minutes| verdict(states, minutes, |_| {});
+
+        assert_ne!(after(&["success"], 0), Verdict::Deploy);
+        assert_eq!(after(&["success"], 1), Verdict::Deploy);
+        assert_eq!(
+            after(&["success", "pending"], 119),
+            Verdict::Wait("ci".into())
+        );
+        assert_eq!(after(&["pending"], 120), Verdict::TimedOut("ci".into()));
+        assert_eq!(
+            after(&["pending", "failure"], 0),
+            Verdict::Failed("ci".into())
+        );
+    }
+
+    #[test]
+    fn commit_without_checks_passes_only_on_top_of_the_live_commit_or_without_any_ci() {
+        let on_live = verdict(&[], 2, |commit| commit.follows_live = true);
+        let without_ci = verdict(&[], 2, |commit| commit.expects_checks = false);
+
+        assert_eq!(verdict(&[], 1, |_| {}), Verdict::Wait(String::new()));
+        assert_eq!(verdict(&[], 2, |_| {}), Verdict::Unchecked);
+        assert_eq!([on_live, without_ci], [Verdict::Deploy, Verdict::Deploy]);
+    }
+
+    #[test]
+    fn failure_stays_when_its_run_is_deleted() {
+        static FAILED: Verdict = Verdict::Failed(String::new());
+
+        let decided = verdict(&[], 9, |commit| {
+            commit.previous = Some(&FAILED);
+            commit.follows_live = true;
+        });
+
+        assert_eq!(decided, FAILED);
+    }
+}

@@ -1,0 +1,183 @@
+//! Compares the branch with the live release, and explains a difference.
+
+use common::api::ProblemCode;
+use common::forge::held::{HeldCommit, HoldCause};
+use common::forge::verdict::Verdict;
+use common::id::ApplicationId;
+use common::launch::quoted;
+use common::repository::Fetched;
+
+use crate::records::applications::Application;
+use crate::records::repositories::{BRANCH, DeployedCommit, Repository};
+use crate::state::State;
+
+impl State {
+    /// Why the newest commit of an application's branch is not live. None if it is live, or is being deployed.
+    #[must_use]
+    pub fn held_commit(&self, application: ApplicationId) -> Option<HeldCommit> {
+        let application = self.applications.get(&application)?;
+        let repository = application.repository.as_deref()?;
+        if repository.wanted.contains_key(&BRANCH) {
+            return None;
+        }
+        let name = self.typed(application.id);
+        unreadable(repository, &name)
+            .or_else(|| held_back(application, repository, &name))
+            .or_else(|| failed_deployment(application, repository, &name))
+    }
+}
+
+fn unreadable(repository: &Repository, name: &str) -> Option<HeldCommit> {
+    let (since, error) = repository.watch.failing.as_ref()?;
+    let mut reason = format!("the repository could not be read since {since}: {error}");
+    let mut next = format!("`pm repository credentials {name}` renews the credentials");
+    let cause = if repository.watch.findings.is_refused {
+        HoldCause::RefusedToken
+    } else if let Some(url) = &repository.watch.findings.renamed_to {
+        // As long as the forge redirects, a new name holds nothing back.
+        reason += &format!("; it was renamed to {url}");
+        let connect = connect_command(repository, name, url);
+        next = format!("`{connect}` uses the new address; if it is private, add `--user NAME`");
+        HoldCause::Renamed
+    } else {
+        next = format!("`pm repository fetch {name}` tries to deploy now, without checks");
+        HoldCause::Unreadable
+    };
+    Some(HeldCommit {
+        commit: None,
+        cause,
+        reason,
+        next: Some(next),
+    })
+}
+
+fn held_back(application: &Application, repository: &Repository, name: &str) -> Option<HeldCommit> {
+    use HoldCause::{FailedChecks, FailedDeployment, ForcePush, Rollback, Waiting};
+
+    let (commit, verdict) = match repository.watch.head.clone() {
+        Some(head) => (head.commit, head.verdict),
+        None => (application.deployed_commit()?.commit, Verdict::Deploy),
+    };
+    if application.is_live(&commit) {
+        return None;
+    }
+    let mut next = format!("`pm repository fetch {name}` deploys it anyway");
+    let (cause, reason) = match verdict {
+        Verdict::Wait(names) if names.is_empty() => {
+            (Waiting, "is waiting for its first check".to_owned())
+        }
+        Verdict::Wait(names) => (Waiting, format!("is waiting for its checks: {names}")),
+        Verdict::Failed(names) => (FailedChecks, format!("has failed its checks: {names}")),
+        Verdict::TimedOut(names) => (
+            FailedChecks,
+            format!("has checks that did not end within two hours: {names}"),
+        ),
+        Verdict::Unchecked => {
+            let connect = connect_command(repository, name, &repository.url);
+            next += &format!("; if you have removed CI, run `{connect} --wait-for-checks=false`");
+            let reason = "has no checks, and may include commits that have not passed theirs";
+            (FailedChecks, reason.to_owned())
+        }
+        Verdict::Deploy if repository.last_error().is_some() => return None,
+        _ if application.is_overruled(&commit) => {
+            let live = application.current?;
+            let reason = format!("gave way to release {live} in a rollback or a manual deployment");
+            (Rollback, reason)
+        }
+        Verdict::Earlier => {
+            let reason = "was deployed before, and is the newest again after a force-push";
+            (ForcePush, reason.to_owned())
+        }
+        Verdict::Deploy => (FailedDeployment, "could not be deployed".to_owned()),
+    };
+    Some(HeldCommit {
+        reason: format!("commit {commit:.7} {reason}"),
+        commit: Some(commit),
+        cause,
+        next: Some(next),
+    })
+}
+
+fn failed_deployment(
+    application: &Application,
+    repository: &Repository,
+    name: &str,
+) -> Option<HeldCommit> {
+    let (error, head) = (repository.last_error()?, repository.watch.head.as_ref());
+    if head.is_some_and(|head| application.is_live(&head.commit)) {
+        return None;
+    }
+    let outcome = if error.code == ProblemCode::ApprovalRequired.as_str() {
+        "needs an approval, and then `pm repository fetch`"
+    } else {
+        "failed"
+    };
+    let reason = error.why.lines().next().unwrap_or_default();
+    Some(HeldCommit {
+        commit: head.map(|head| head.commit.clone()),
+        cause: HoldCause::FailedDeployment,
+        reason: format!("the last deployment {outcome}: {reason}"),
+        next: Some(format!("`pm repository fetch {name}` tries again")),
+    })
+}
+
+/// The command that connects to `url`, with the options that would otherwise be reset.
+fn connect_command(repository: &Repository, name: &str, url: &str) -> String {
+    let mut command = format!("pm repository connect {name} {}", quoted(url));
+    for (flag, value) in [
+        ("dir", &repository.folder.directory),
+        ("manifest", &repository.folder.manifest),
+    ] {
+        command.extend(
+            value
+                .iter()
+                .map(|text| format!(" --{flag}={}", quoted(text))),
+        );
+    }
+    let must_repeat = url != repository.url && repository.watch.waits_for_checks;
+    command.extend(must_repeat.then_some(" --wait-for-checks"));
+    command.extend(repository.has_previews.then_some(" --pull-requests"));
+    command
+}
+
+impl Application {
+    /// The commit that the branch last deployed. Older programs recorded it only among the fetches.
+    pub(super) fn deployed_commit(&self) -> Option<DeployedCommit> {
+        let repository = self.repository.as_ref()?;
+        repository.watch.deployed.clone().or_else(|| {
+            let fetches = repository.fetches.iter().rev();
+            let mut fetches = fetches.filter(|fetch| fetch.pull_request == BRANCH);
+            fetches.find_map(|fetch| self.deployed_by(&fetch.fetched))
+        })
+    }
+
+    /// The commit and the code that a fetch has made live; none if it failed.
+    pub(super) fn deployed_by(&self, fetched: &Fetched) -> Option<DeployedCommit> {
+        Some(DeployedCommit {
+            commit: fetched.revision.as_ref()?.commit.clone(),
+            release: self.versions.get(&fetched.version?)?.revision.clone(),
+        })
+    }
+
+    /// True if the live release was built from this commit, or has the same files in the application's folder.
+    pub(super) fn is_live(&self, commit: &str) -> bool {
+        self.current_version().is_some_and(|live| {
+            let (revision, deployed) = (live.revision.as_ref(), self.deployed_commit());
+            revision.is_some_and(|revision| revision.commit == commit && !revision.is_changed)
+                || deployed
+                    .is_some_and(|last| last.commit == commit && last.release == live.revision)
+        })
+    }
+
+    /// True if deploying this commit again would undo a rollback or a manual deployment.
+    pub(super) fn is_overruled(&self, commit: &str) -> bool {
+        let versions = self.versions.values();
+        let retreated = versions.filter(|version| version.retreat.is_some());
+        let mut retreated = retreated.filter_map(|version| version.revision.as_ref());
+        let is_replaced = match self.deployed_commit() {
+            Some(last) => !self.is_live(&last.commit),
+            None => self.previous > self.current,
+        };
+        is_replaced || retreated.any(|revision| revision.commit == commit)
+    }
+}
