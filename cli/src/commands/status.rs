@@ -88,6 +88,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
         for view in views {
             text.extend(maintenance(view).or_else(|| unusual_state(view)));
             text.push_str(&missing_data(view));
+            text.extend(held_commit(view));
             text.push_str(&restarted_instances(view));
             text.push_str(&unreachable_instances(view));
             text.push_str(&failing_crons(view));
@@ -114,6 +115,12 @@ fn unusual_state(view: &ApplicationView) -> Option<String> {
     let condition = view.condition.as_ref()?;
     let line = format!("{}: {}\n", view.name, state(view)?);
     (condition.state != Condition::Running).then_some(line)
+}
+
+/// The line that says why the newest commit of the branch is not live.
+fn held_commit(view: &ApplicationView) -> Option<String> {
+    let held = view.held_commit.as_ref()?.to_string().replace('\n', " ");
+    Some(format!("{}: {}\n", view.name, printable(&held)))
 }
 
 /// The state with its reason. Older pacemakers only say what is stopped.
@@ -389,6 +396,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     }
     text.push_str(&missing_data(view));
     text.push_str(&auto_rollbacks(view));
+    text.extend(held_commit(view));
     text.extend(
         view.routing
             .iter()
@@ -531,6 +539,7 @@ mod tests {
             stopped: None,
             condition: None,
             uses_installed_tools: false,
+            held_commit: None,
         }
     }
 

@@ -15,6 +15,7 @@ use super::{Endpoint, FailingCron, Json, NoQuery};
 use crate::application::keep::KeptPath;
 use crate::assignment::Usage;
 use crate::digest::Digest;
+use crate::forge::held::HeldCommit;
 use crate::id::{
     ApplicationId, ApplicationName, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId,
     PluginName, ServiceName, VersionId, VersionNumber, WorkspaceStub,
@@ -405,6 +406,16 @@ pub struct ApplicationView {
     /// True if it, or the original of a preview, is built with the programs of the nodes instead of toolchains.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uses_installed_tools: bool,
+    /// Why the newest commit of its branch is not live. Viewers do not get the repository's address or errors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_commit: Option<HeldCommit>,
+}
+
+impl std::fmt::Display for HeldCommit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.reason)?;
+        self.next.iter().try_for_each(|next| write!(f, "; {next}"))
+    }
 }
 
 /// A service of an application.

@@ -123,8 +123,8 @@ pub(crate) async fn send(dev: &DevProcess, path: &str) -> Result<(StatusCode, St
     send_body(dev, path, Vec::new()).await
 }
 
-/// The same with the form's fields, and perhaps a file.
-async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(StatusCode, String)> {
+/// Signs in as the administrator, and returns the session's cookie.
+async fn session_cookie(dev: &DevProcess) -> Result<String> {
     let opened = dev.client()?.change(&OPEN_CONSOLE, (), &(), None).await?;
     let (browser, api) = (browser()?, dev.api()?);
     let url = format!("{api}{}", opened.path.reveal());
@@ -132,6 +132,21 @@ async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(Statu
     let cookie = signed_in.headers().get("set-cookie");
     let cookie = cookie.context("the browser is signed in")?.to_str()?;
     let session = cookie.split(';').next().unwrap_or_default();
+    Ok(session.to_owned())
+}
+
+/// The HTML of a page, as the administrator sees it.
+pub(crate) async fn read(dev: &DevProcess, path: &str) -> Result<String> {
+    let session = session_cookie(dev).await?;
+    let request = browser()?.get(format!("{}{path}", dev.api()?));
+    let response = request.header("cookie", session).send().await?;
+    Ok(response.error_for_status()?.text().await?)
+}
+
+/// Sends a form with its fields, and perhaps a file.
+async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(StatusCode, String)> {
+    let session = session_cookie(dev).await?;
+    let (browser, api) = (browser()?, dev.api()?);
     let form = browser.post(format!("{api}{path}"));
     // As browsers do.
     let form = form.header("accept-encoding", "gzip");

@@ -10,6 +10,7 @@ mod alerts;
 pub(crate) mod channels;
 mod endings;
 mod figures;
+mod held;
 pub(crate) mod incidents;
 mod reminder;
 

@@ -9,6 +9,7 @@ use common::api::applications::{
 use common::api::{
     ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction,
 };
+use common::forge::held::HeldCommit;
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
 use common::rights::UserRole;
 use pacemaker_core::State;
@@ -59,7 +60,7 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
             let scope = Scope::Application(view.id);
             call.caller.has_role(state, UserRole::Viewer, scope)
         });
-        redact_origins(state, &call.caller, &mut views);
+        adapt_to_caller(state, &call.caller, &mut views);
     });
     views.retain(|view| {
         filter
@@ -103,9 +104,18 @@ fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
     });
 }
 
-/// Hides the names of other applications whose services these use, unless the caller may see them.
-fn redact_origins(state: &State, caller: &Caller, views: &mut [ApplicationView]) {
+/// Why the newest commit is not live, as far as the caller may know.
+pub(super) fn held_commit(state: &State, caller: &Caller, id: ApplicationId) -> Option<HeldCommit> {
+    if caller.has_role(state, UserRole::Developer, Scope::Application(id)) {
+        return state.held_commit(id);
+    }
+    state.redacted_held_commit(id)
+}
+
+/// Adds held commits. Hides the names of other applications whose services these use, unless the caller may see them.
+fn adapt_to_caller(state: &State, caller: &Caller, views: &mut [ApplicationView]) {
     for view in views {
+        view.held_commit = held_commit(state, caller, view.id);
         let application = state.applications().get(&view.id);
         for service in &mut view.services {
             let origin = application.and_then(|one| one.borrowed.get(&service.name));
@@ -145,7 +155,7 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
 fn find_view(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResult<ApplicationView> {
     api.read(|state| {
         let mut view = state.application_view(application, api.routers)?;
-        redact_origins(state, caller, std::slice::from_mut(&mut view));
+        adapt_to_caller(state, caller, std::slice::from_mut(&mut view));
         Some(view)
     })
     .ok_or_else(|| {

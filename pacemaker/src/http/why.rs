@@ -10,6 +10,7 @@ use pacemaker_core::records::users::Scope;
 
 use crate::duties::autoscaling::backlog;
 use crate::http::Api;
+use crate::http::applications::held_commit;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
@@ -49,6 +50,8 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
         types.retain(|scaled| scaled.application == id);
         let failures = backlog::describe_failures(&types, &api.one_offs.waker()).await;
         explanation.lines.extend(failures);
+        let held = api.read(|state| held_commit(state, &call.caller, id));
+        explanation.lines.extend(held.map(|held| held.to_string()));
     }
     Ok(explanation)
 }

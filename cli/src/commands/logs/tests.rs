@@ -92,6 +92,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
         stopped: None,
         condition: None,
         uses_installed_tools: false,
+        held_commit: None,
     }
 }
 

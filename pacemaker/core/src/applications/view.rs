@@ -89,6 +89,8 @@ impl State {
             failing_crons: self.failing_crons_of(application),
             // Depends on the time, so the caller adds them.
             failing_backups: Vec::new(),
+            // Depends on the role, so the caller adds it.
+            held_commit: None,
             services: self.services_of(application),
             gone: application.gone.clone(),
             origins: application.origins.clone(),

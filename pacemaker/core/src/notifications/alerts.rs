@@ -128,6 +128,7 @@ impl State {
             alerts.extend(self.health_alerts(application));
             alerts.extend(self.failed_schedules(application, now));
             alerts.extend(self.failed_fetch(application));
+            alerts.extend(self.held_alert(application));
             alerts.extend(self.unreadable_repository(application, now));
             alerts.extend(self.failed_canary(application));
             alerts.extend(self.failing_archives(application));
@@ -312,7 +313,7 @@ impl State {
     }
 
     /// A push that did not become a version. If it did, the failure is reported as that of a deployment.
-    fn failed_fetch(&self, application: &Application) -> Option<Alert> {
+    pub(super) fn failed_fetch(&self, application: &Application) -> Option<Alert> {
         let fetch = last_fetch(application).filter(|fetch| fetch.failure.is_some())?;
         let revision = &fetch.fetched.revision;
         let mut versions = application.versions.values();

@@ -7,6 +7,7 @@ use common::job::JobState;
 use common::node::Role;
 
 use super::alerts::{is_deployment, last_fetch};
+use crate::records::repositories::BRANCH;
 use crate::state::State;
 
 impl State {
@@ -27,6 +28,7 @@ impl State {
             let silent = self.silent_roles(*node);
             silent.is_some_and(|roles| roles.contains(&role))
         };
+        let repository = application.repository.as_ref();
         match part {
             // Jobs are pruned oldest first, so a successful one that is left came after the problem.
             "deployment" | "rollback" => !self.jobs.values().map(|one| &one.job).any(|job| {
@@ -36,6 +38,12 @@ impl State {
             }),
             // Fetches of pull requests have displaced that of the branch.
             "repository" => application.repository.is_some() && last_fetch(application).is_none(),
+            // In these two cases, a pending fetch or another reason may hide the one that was announced.
+            "repository-watch" => repository.is_some_and(|known| known.watch.failing.is_some()),
+            "held-commit" => {
+                self.held_commit(application.id).is_some()
+                    || repository.is_some_and(|known| known.wanted.contains_key(&BRANCH))
+            }
             // A dead router counts no errors.
             "requests" => {
                 !served.contains(&application.id)

@@ -25,6 +25,7 @@ mod names;
 mod nightly;
 mod nodes;
 mod notifications;
+mod notified_commits;
 mod notified_endings;
 mod packages;
 mod placement;

@@ -7,6 +7,7 @@ use common::api::why::EXPLAIN;
 use common::api::{
     ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery, protection,
 };
+use common::forge::held::HoldCause;
 use common::instance::InstanceState;
 use common::job::Job;
 use maud::{Markup, html};
@@ -32,6 +33,7 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job
     let recipe = current(&app.view).and_then(|release| release.recipe.as_ref());
     html! {
         (problems) (unfetched) (undeployed)
+        @if unfetched.0.is_empty() { (held_commit(app)) }
         @if let Some(protection) = protection.filter(|view| view.since.is_some()) {
             (approvals::waiting(&protection.requests))
             p .hint { "This application is protected. " a href=(app.path("/protection")) { "View its points" } }
@@ -39,6 +41,17 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job
         @for warning in recipe.iter().flat_map(|recipe| recipe.warnings(wall_clock())) { p .trouble { (warning) "." } }
         @for line in &app.view.routing { p .note { (advice(line, Some(app.view.id))) } }
     }
+}
+
+/// Why the newest commit of the branch is not live, with the button that deploys it if that can help.
+pub(super) fn held_commit(app: &ApplicationPage) -> Markup {
+    html! { @if let Some(held) = &app.view.held_commit { section .note {
+        p { (sentence(&held.reason)) }
+        @if app.may_change() { div .actions {
+            @if !matches!(held.cause, HoldCause::RefusedToken | HoldCause::Renamed) { form method="post" action=(app.path("/repository/fetch")) { button { "Deploy latest commit" } } }
+            a .button href=(app.path("/repository")) { "View repository" }
+        } }
+    } } }
 }
 
 /// Why the repository of a new application could not be deployed.

@@ -15,7 +15,7 @@ use common::time::Timestamp;
 use maud::{Markup, html};
 
 use super::job::headline;
-use super::{ApplicationPage, moved_to, redirect_to_job};
+use super::{ApplicationPage, alerts, moved_to, redirect_to_job};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, empty_state, menu, reviewed_action};
@@ -66,6 +66,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let mut rows: Vec<_> = rows.chain(others).collect();
     rows.sort_by_key(|(at, _)| Reverse(*at));
     Ok(app.page("/deployments").live("deployments", html! {
+        (alerts::held_commit(&app))
         @if rows.is_empty() { (empty_state("image", "No deployments yet", &html! { "Each new release of the code or the settings appears here." })) }
         @else { ol .entries { @for (_, row) in rows { (row) } } }
     }))

@@ -1,0 +1,51 @@
+//! Announces commits that are not live, in words that viewers may read.
+
+use common::forge::held::{HeldCommit, HoldCause};
+use common::id::ApplicationId;
+
+use super::Alert;
+use crate::records::applications::Application;
+use crate::state::State;
+
+impl State {
+    /// [`Self::held_commit`] without the repository's address and errors, which only developers may see.
+    #[must_use]
+    pub fn redacted_held_commit(&self, id: ApplicationId) -> Option<HeldCommit> {
+        use HoldCause::{FailedChecks, ForcePush, Rollback, Waiting};
+
+        let mut held = self.held_commit(id)?;
+        let show = ("show", "has the details");
+        let (reason, (verb, effect)) = match held.cause {
+            Waiting | FailedChecks | Rollback | ForcePush => (None, ("fetch", "deploys it anyway")),
+            HoldCause::RefusedToken => (Some("the forge refuses the credentials"), show),
+            HoldCause::Unreadable => (Some("the repository could not be read"), show),
+            HoldCause::Renamed => (Some("the repository was renamed"), show),
+            HoldCause::FailedDeployment => (Some("the last push was not deployed"), show),
+        };
+        let typed = self.typed(id);
+        held.reason = reason.map_or(held.reason, str::to_owned);
+        held.next = Some(format!("`pm repository {verb} {typed}` {effect}"));
+        Some(held)
+    }
+
+    /// The alert about a held commit, unless it only waits, or another alert covers it.
+    pub(super) fn held_alert(&self, application: &Application) -> Option<Alert> {
+        let held = self.redacted_held_commit(application.id)?;
+        let head = application.repository.as_ref()?.watch.head.as_ref();
+        let newest = application.versions.values().next_back();
+        let is_automatic = newest.is_some_and(|version| version.retreat.is_some());
+        let is_reported = self.failed_fetch(application).is_some();
+        let (cause, event) = match held.cause {
+            // The time identifies the commit, so that the next one is announced too.
+            HoldCause::FailedChecks | HoldCause::ForcePush => ("held-commit", Some(head?.seen)),
+            HoldCause::Rollback if !is_automatic => ("held-commit", None),
+            // The alert that follows after an hour has the same cause, and so is not sent.
+            HoldCause::RefusedToken | HoldCause::Renamed if !is_reported => {
+                ("repository-watch", None)
+            }
+            _ => return None,
+        };
+        let alert = self.alert(application.id, cause, &held.reason, &held.next?)?;
+        Some(Alert { event, ..alert })
+    }
+}
