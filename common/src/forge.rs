@@ -4,6 +4,8 @@
 
 pub mod api;
 pub mod checks;
+pub mod held;
+pub mod verdict;
 
 use derive_more::Display;
 use schemars::JsonSchema;

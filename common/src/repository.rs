@@ -183,10 +183,16 @@ pub struct ForgeResult {
     pub commit: Option<String>,
     /// Its checks.
     pub checks: Checks,
+    /// Its parent, if it has no checks and is not a merge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
     /// Why the task failed.
     pub error: Option<FetchError>,
     /// The seconds for which the forge wants no further requests.
     pub retry_after: Option<u64>,
+    /// The repository's new URL, if it was renamed or transferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renamed_to: Option<String>,
 }
 
 /// The beginning of the names of the tokens that deploy repositories. Jobs and releases store them as their authors.

@@ -54,6 +54,35 @@ impl Forge {
         }
     }
 
+    /// The list of a commit's latest statuses: the path below the repository, and the pointer to the entries.
+    #[must_use]
+    pub fn statuses_list(self, commit: &str) -> (String, &'static str) {
+        match self {
+            Self::GitHub | Self::Gitea => (format!("commits/{commit}/status"), "/statuses"),
+            Self::GitLab => (format!("repository/commits/{commit}/statuses"), ""),
+        }
+    }
+
+    /// The list of a commit's workflow runs or pipelines, in the form of [`Self::statuses_list`].
+    #[must_use]
+    pub fn runs_list(self, commit: &str) -> Option<(String, &'static str)> {
+        match self {
+            Self::GitHub => Some((format!("actions/runs?head_sha={commit}"), "/workflow_runs")),
+            Self::GitLab => Some((format!("pipelines?sha={commit}"), "")),
+            Self::Gitea => None,
+        }
+    }
+
+    /// The permissions that a token needs to read checks, as the forge names them.
+    #[must_use]
+    pub const fn permissions_for_checks(self) -> &'static str {
+        match self {
+            Self::GitHub => "read access to Actions and Commit statuses, or the scope `repo`",
+            Self::GitLab => "the scope `read_api`",
+            Self::Gitea => "the scope `read:repository`",
+        }
+    }
+
     /// The body that creates a webhook for pushes and pull requests.
     #[must_use]
     pub fn new_hook(self, url: &str, secret: &str) -> Value {

@@ -1,105 +1,94 @@
-//! The checks of a commit, as forges list them, and what follows from them.
+//! The checks of a commit, as forges list them.
+//!
+//! A *run* is a workflow run of GitHub or a pipeline of GitLab. A *job* is a commit status or a check run, which may
+//! belong to a run.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Forge, STATUS_NAME};
-use crate::time::Span;
+use super::STATUS_NAME;
 
-/// The longest wait for a commit's first check. CI systems announce theirs within seconds.
-const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
-/// How long a check may take before it counts as failed: longer than most CI systems allow a job.
-const CHECK_TIMEOUT: Span = Span::seconds(2 * 3_600);
-/// The checks that a message names, and the length of each name.
-const NAMED_MAX: usize = 5;
+/// The length of a check's name in a message.
 const NAME_MAX_CHARACTERS: usize = 60;
 
 /// The checks of a commit, without the cluster's own statuses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checks {
-    has_passed: bool,
-    pending: Vec<String>,
-    failed: Vec<String>,
-}
-
-/// What happens to a commit. Texts list the names of checks.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
-    /// It is deployed.
-    Deploy,
-    /// It waits for these checks; for the first one if the text is empty.
-    Wait(String),
-    /// These checks have failed.
-    Failed(String),
-    /// These checks have not ended in time.
-    TimedOut(String),
-}
-
-impl Forge {
-    /// The lists with the latest checks of a commit: the path below the repository, and the pointer to the entries.
-    /// GitHub's check suites are left out, because an installed app has one for each commit even if it runs nothing.
-    #[must_use]
-    pub fn check_lists(self, commit: &str) -> Vec<(String, &'static str)> {
-        let statuses = (format!("commits/{commit}/status"), "/statuses");
-        match self {
-            Self::GitHub => vec![
-                statuses,
-                (format!("commits/{commit}/check-runs"), "/check_runs"),
-            ],
-            Self::Gitea => vec![statuses],
-            Self::GitLab => vec![(format!("repository/commits/{commit}/statuses"), "")],
-        }
-    }
+    pub(super) has_passed: bool,
+    pub(super) pending: Vec<String>,
+    pub(super) failed: Vec<String>,
 }
 
 impl Checks {
-    /// Adds an entry of any of these lists.
-    pub fn add(&mut self, entry: &Value) {
-        let first = |names: &[&str]| {
-            names
-                .iter()
-                .find_map(|name| entry[name].as_str())
-                .unwrap_or_default()
-        };
-        let name = first(&["context", "name"]);
-        if name
-            .strip_prefix(STATUS_NAME)
-            .is_some_and(|rest| rest.starts_with(": "))
-        {
-            return;
+    /// Sums up the runs and jobs of a commit, without those that were replaced.
+    #[must_use]
+    pub fn from_lists(runs: &[Value], mut jobs: Vec<Value>) -> Self {
+        let mut checks = Self::default();
+        for run in runs {
+            let is_replaced = runs.iter().any(|other| replaces(other, run));
+            // GitHub keeps listing a job of an earlier attempt until a new job has its name.
+            if is_replaced || run["run_attempt"].as_u64() > Some(1) {
+                jobs.retain(|job| !belongs_to(job, run));
+            }
+            if is_replaced {
+                continue;
+            }
+            // GitHub creates jobs as they become ready. GitLab creates all at once, and then they say more than their
+            // pipeline, whose status includes the cluster's own. An old GitLab does not name a job's pipeline.
+            let may_belong = |job: &Value| job["pipeline_id"].is_null() || belongs_to(job, run);
+            if run["workflow_id"].is_u64() {
+                checks.add_as(&format!("workflow {}", text(run, &["name", "path"])), run);
+            } else if !jobs.iter().any(may_belong) {
+                checks.add_as(&format!("pipeline {}", run["id"]), run);
+            }
         }
+        jobs.iter().for_each(|job| checks.add(job));
+        checks
+    }
+
+    /// Adds a job, unless it is a status of the cluster.
+    pub fn add(&mut self, job: &Value) {
+        let name = text(job, &["context", "name"]);
+        if !name.starts_with(&format!("{STATUS_NAME}: ")) {
+            self.add_as(name, job);
+        }
+    }
+
+    fn add_as(&mut self, name: &str, entry: &Value) {
         let name = format!("{name:.NAME_MAX_CHARACTERS$}");
-        match first(&["conclusion", "state", "status"]) {
-            "success" | "neutral" | "skipped" | "warning" => self.has_passed = true,
+        match state(entry) {
+            // These have tested nothing, and a manual job of GitLab may never be started.
+            "skipped" | "manual" => {}
+            "success" | "neutral" | "warning" => self.has_passed = true,
             _ if entry["allow_failure"] == true => self.has_passed = true,
-            // A manual job of GitLab may never be started.
-            "manual" => self.has_passed = true,
             "failure" | "failed" | "error" | "cancelled" | "canceled" | "timed_out"
             | "action_required" | "stale" | "startup_failure" => self.failed.push(name),
             _ => self.pending.push(name),
         }
     }
+}
 
-    /// The verdict on a commit that has waited this long. Passed checks count only after `least_wait`, because a quick
-    /// one can end before a slow one is listed.
-    #[must_use]
-    pub fn verdict(&self, waited: Span, least_wait: Span) -> Verdict {
-        let list = |names: &[String]| {
-            let mut names = names.to_vec();
-            names.sort_unstable();
-            names.truncate(NAMED_MAX);
-            names.join(", ")
-        };
-        match (&self.failed[..], &self.pending[..]) {
-            ([], []) if self.has_passed && waited < least_wait => {
-                Verdict::Wait("any that have not started".to_owned())
-            }
-            ([], []) if self.has_passed || waited >= FIRST_CHECK_WAIT => Verdict::Deploy,
-            ([], pending) if waited < CHECK_TIMEOUT => Verdict::Wait(list(pending)),
-            ([], pending) => Verdict::TimedOut(list(pending)),
-            (failed, _) => Verdict::Failed(list(failed)),
-        }
-    }
+/// True if `other` repeats the work of `run`. Of two simultaneous runs, the forge may cancel either.
+fn replaces(other: &Value, run: &Value) -> bool {
+    let share = |keys: &[&str]| keys.iter().all(|key| other[key] == run[key]);
+    let is_void = |run: &Value| matches!(state(run), "cancelled" | "canceled" | "skipped");
+    let is_later = share(&["head_branch", "ref"]) && other["id"].as_u64() > run["id"].as_u64();
+    share(&["workflow_id", "event", "source"]) && !is_void(other) && (is_later || is_void(run))
+}
+
+fn belongs_to(job: &Value, run: &Value) -> bool {
+    let suite = &job["check_suite"]["id"];
+    job["pipeline_id"] == run["id"] || (suite.is_u64() && *suite == run["check_suite_id"])
+}
+
+fn state(entry: &Value) -> &str {
+    text(entry, &["conclusion", "state", "status"])
+}
+
+/// The text of the first of these keys that the entry has.
+fn text<'a>(entry: &'a Value, keys: &[&str]) -> &'a str {
+    let found = keys.iter().find_map(|key| entry[key].as_str());
+    found.unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -108,35 +97,108 @@ mod tests {
 
     use super::*;
 
-    fn verdict(entries: &[Value], minutes: u64) -> Verdict {
-        let mut checks = Checks::default();
-        entries.iter().for_each(|entry| checks.add(entry));
-        checks.verdict(Span::seconds(minutes.saturating_mul(60)), Span::seconds(30))
+    fn workflow(id: u64, state: &str) -> Value {
+        json!({ "id": id, "check_suite_id": id, "workflow_id": 1, "name": "CI", "event": "push", "status": state })
+    }
+
+    fn check_run(suite: u64, conclusion: &str) -> Value {
+        json!({ "name": "test", "check_suite": { "id": suite }, "status": "completed", "conclusion": conclusion })
+    }
+
+    fn passed() -> Checks {
+        Checks {
+            has_passed: true,
+            ..Checks::default()
+        }
     }
 
     #[test]
-    fn commit_waits_for_the_checks_of_each_forge_but_not_forever() {
-        let own = json!({ "context": "paasmaker: shop in default", "state": "pending" });
-        let queued = json!({ "name": "test", "status": "queued", "conclusion": null });
-        let passed = json!({ "name": "lint", "status": "completed", "conclusion": "success" });
-        let allowed = json!({ "name": "audit", "status": "failed", "allow_failure": true });
-        let failed = json!({ "context": "ci", "status": "failure" });
+    fn jobs_of_each_forge_are_sorted_by_their_state() {
+        let jobs = vec![
+            json!({ "context": "paasmaker: shop in default", "state": "pending" }),
+            json!({ "name": "test", "status": "queued", "conclusion": null }),
+            json!({ "name": "audit", "status": "failed", "allow_failure": true }),
+            json!({ "context": "ci", "status": "failure" }),
+        ];
+
+        let checks = Checks::from_lists(&[], jobs);
+
+        assert_eq!(checks.pending, ["test"]);
+        assert_eq!(checks.failed, ["ci"]);
+    }
+
+    #[test]
+    fn workflow_is_pending_before_and_between_its_jobs() {
+        for jobs in [Vec::new(), vec![check_run(1, "success")]] {
+            let checks = Checks::from_lists(&[workflow(1, "queued")], jobs);
+
+            assert_eq!(checks.pending, ["workflow CI"]);
+        }
+    }
+
+    #[test]
+    fn replaced_run_and_its_jobs_do_not_count() {
+        for (id, state) in [(1, "failure"), (1, "cancelled"), (3, "cancelled")] {
+            let runs = [workflow(id, state), workflow(2, "success")];
+
+            assert_eq!(
+                Checks::from_lists(&runs, vec![check_run(id, state)]),
+                passed()
+            );
+        }
+    }
+
+    #[test]
+    fn jobs_of_an_earlier_attempt_do_not_count() {
+        let mut run = workflow(1, "success");
+        run["run_attempt"] = json!(2);
 
         assert_eq!(
-            verdict(std::slice::from_ref(&own), 1),
-            Verdict::Wait(String::new())
+            Checks::from_lists(&[run], vec![check_run(1, "cancelled")]),
+            passed()
         );
-        assert_eq!(verdict(std::slice::from_ref(&own), 2), Verdict::Deploy);
-        assert_ne!(verdict(std::slice::from_ref(&passed), 0), Verdict::Deploy);
-        assert_eq!(verdict(&[own, passed.clone(), allowed], 1), Verdict::Deploy);
+    }
+
+    #[test]
+    fn failure_is_not_hidden_by_a_run_that_did_other_work() {
+        for (key, value) in [
+            ("workflow_id", json!(2)),
+            ("event", json!("schedule")),
+            ("head_branch", json!("idea")),
+            ("status", json!("skipped")),
+        ] {
+            let mut later = workflow(2, "success");
+            later[key] = value;
+
+            let checks = Checks::from_lists(&[later, workflow(1, "failure")], Vec::new());
+
+            assert_eq!(checks.failed, ["workflow CI"], "{key}");
+        }
+    }
+
+    #[test]
+    fn skipped_work_is_not_a_pass() {
+        let pipeline = json!({ "id": 1, "status": "skipped" });
+
         assert_eq!(
-            verdict(&[passed, queued.clone()], 119),
-            Verdict::Wait("test".into())
+            Checks::from_lists(&[pipeline], Vec::new()),
+            Checks::default()
         );
         assert_eq!(
-            verdict(std::slice::from_ref(&queued), 120),
-            Verdict::TimedOut("test".into())
+            Checks::from_lists(&[], vec![check_run(1, "skipped")]),
+            Checks::default()
         );
-        assert_eq!(verdict(&[queued, failed], 0), Verdict::Failed("ci".into()));
+    }
+
+    #[test]
+    fn own_status_does_not_count_through_its_pipeline() {
+        let pipeline = json!({ "id": 1, "status": "failed" });
+        let own =
+            json!({ "name": "paasmaker: shop in default", "status": "failed", "pipeline_id": 1 });
+
+        assert_eq!(
+            Checks::from_lists(&[pipeline], vec![own]),
+            Checks::default()
+        );
     }
 }

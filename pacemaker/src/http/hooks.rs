@@ -11,13 +11,14 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use common::forge::{Delivery, Event, Forge, PullRequest, is_at};
 use common::id::ApplicationId;
+use common::repository::ForgeAction;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use pacemaker_core::command::{Command, WantFetch};
 use pacemaker_core::records::repositories::{BRANCH, Repository};
 use serde_json::Value;
 
-use crate::duties::repositories::Secrets;
+use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Raw};
@@ -61,12 +62,16 @@ pub(super) async fn receive(
             "The webhook does not say which repository it is about.",
         ));
     };
-    if !is_at(&name, &repository.url) {
+    if !is_at(&name, &repository.url)
+        && !new_url(&api, application, &repository, forge)
+            .await
+            .is_some_and(|url| is_at(&name, &url))
+    {
         return Err(Failure::unprocessable(
             "other_repository",
             "The webhook is about another repository.",
             format!(
-                "The webhook is about {name}, but the application is deployed from {}.",
+                "The webhook is about {name}, but the application is deployed from {}. If the repository was renamed, give its new address to `pm repository connect`.",
                 repository.url
             ),
         ));
@@ -83,6 +88,16 @@ pub(super) async fn receive(
         api.propose(Command::WantFetch(command)).await?;
     }
     Ok((status, format!("{message}\n")).into_response())
+}
+
+/// Asks the forge whether the repository was renamed. A signature does not prove that: the webhook of an organization
+/// signs the events of all its repositories.
+async fn new_url(api: &Api, id: ApplicationId, known: &Repository, forge: Forge) -> Option<String> {
+    let mut repository = known.clone();
+    repository.watch.hook_forge = Some(forge);
+    let repositories = Repositories::new(&api.proposer, &api.context, &api.one_offs);
+    let result = repositories.ask_forge(id, &repository, ForgeAction::FindCommit);
+    result.await.renamed_to
 }
 
 /// The repository of an application, which may have been connected a moment ago.

@@ -7,6 +7,7 @@ use common::forge::{Progress, Status, path_of};
 use common::id::ApplicationName;
 use common::repository::{FetchError, FetchResult, FetchTask, Fetched};
 use common::revision::Revision;
+use reqwest::{RequestBuilder, Response};
 
 use super::failed;
 use crate::commands::deploy::{DeployOutput, Deployment};
@@ -56,8 +57,10 @@ async fn fetch_and_deploy(
     global: &GlobalArguments,
     fetched: &mut Fetched,
 ) -> CommandResult {
-    let next = "`pm repository connect` with `--user NAME` asks for a token with read access";
-    let mut source = fetch(request, commit, next)?;
+    let next = format!(
+        "`pm repository credentials {application} --user NAME` asks for a token with read access"
+    );
+    let mut source = fetch(request, commit, &next)?;
     fetched.revision = revision::detect(&source.directory);
     let reporter = Reporter {
         request,
@@ -124,7 +127,12 @@ fn fetch(request: &FetchTask, commit: Option<&str>, next: &str) -> CommandResult
 
 /// Gives an error of git its own code and this advice, if the repository has refused access.
 pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError {
-    let patterns = ["could not read Username", "Authentication failed"];
+    // The last is GitHub's response to a fine-grained token that may not read the contents.
+    let patterns = [
+        "could not read Username",
+        "Authentication failed",
+        "access to repository not granted",
+    ];
     if patterns.iter().any(|sign| error.reason.contains(sign)) {
         FetchError::ACCESS_REFUSED.clone_into(&mut error.code);
         error.next(next)
@@ -136,6 +144,23 @@ pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError 
 /// The client for the API of a forge.
 pub(super) fn forge_client() -> reqwest::Result<reqwest::Client> {
     node::http::builder().timeout(TIMEOUT).build()
+}
+
+/// Sends a request, and follows the redirect of a renamed repository. The method stays, and so does the origin, since
+/// the request has the token.
+pub(super) async fn send_to_forge(request: RequestBuilder) -> reqwest::Result<Response> {
+    let copy = request.try_clone().map(RequestBuilder::build_split);
+    let response = request.send().await?;
+    let location = response.headers().get("location");
+    let target = location.and_then(|text| response.url().join(text.to_str().ok()?).ok());
+    if let (Some((client, Ok(mut copy))), Some(target)) = (copy, target)
+        && matches!(response.status().as_u16(), 301 | 307 | 308)
+        && target.origin() == response.url().origin()
+    {
+        *copy.url_mut() = target;
+        return client.execute(copy).await;
+    }
+    Ok(response)
 }
 
 /// Reports the status of a commit to a forge.
@@ -171,13 +196,11 @@ impl Reporter<'_> {
         };
         let (header, scheme) = request.authorization;
         let sending = async {
-            let client = forge_client()?;
-            let answer = client
+            let post = forge_client()?
                 .post(&request.url)
                 .header(header, format!("{scheme}{}", token.reveal()))
-                .json(&request.body)
-                .send();
-            answer.await?.error_for_status()
+                .json(&request.body);
+            send_to_forge(post).await?.error_for_status()
         };
         if let Err(error) = sending.await {
             let error = error.without_url();

@@ -1,6 +1,7 @@
 //! A task of the cluster that talks to a forge: it finds the newest commit, reads its checks, or sets the webhook.
 
-use common::forge::Forge;
+use common::forge::checks::Checks;
+use common::forge::{Forge, path_of};
 use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
 use common::secret::Secret;
 use reqwest::header::HeaderMap;
@@ -8,7 +9,7 @@ use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::Value;
 
 use super::failed;
-use super::fetch::{REQUEST_VARIABLE, forge_client};
+use super::fetch::{REQUEST_VARIABLE, forge_client, send_to_forge};
 use crate::error::CommandResult;
 use crate::projects::source::{Credentials, RemoteRevision};
 use crate::terminal::output::Output;
@@ -28,10 +29,10 @@ enum ForgeError {
     Git(String),
     #[error("could not reach the API of the forge")]
     Unreachable(#[from] reqwest::Error),
-    #[error(
-        "the forge refuses the token, which may have expired: connect again with `--user` and a new one"
-    )]
+    #[error("the forge refused the token, which may have expired")]
     Unauthorized,
+    #[error("the forge refused to list the checks: the token needs {0}")]
+    ChecksRefused(&'static str),
     #[error("the forge responded with {0}; the token may lack a permission")]
     Refused(StatusCode),
     #[error("the forge has had too many requests, and asks for a pause")]
@@ -53,7 +54,12 @@ pub(super) async fn run(output: Output) -> CommandResult {
         if let ForgeError::RateLimited(seconds) = error {
             result.retry_after = Some(seconds);
         }
-        result.error = Some(FetchError::new(host::error_chain(&error)));
+        let mut failure = FetchError::new(host::error_chain(&error));
+        if let ForgeError::Unauthorized | ForgeError::ChecksRefused(_) = error {
+            FetchError::ACCESS_REFUSED.clone_into(&mut failure.code);
+            failure.why += "; `pm repository credentials` replaces the token";
+        }
+        result.error = Some(failure);
     }
     output.bytes(&serde_json::to_vec(&result).map_err(|error| failed("ask the forge", &error))?)
 }
@@ -67,28 +73,50 @@ async fn carry_out(
         result.forge = Some(api.forge);
         return api.set_hook(url, secret.as_ref()).await;
     }
-    let commit =
-        result.commit.insert(newest_commit(repository).map_err(
-            |error| match error.code.as_str() {
-                FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
-                _ => ForgeError::Git(error.reason.clone()),
-            },
-        )?);
+    let (commit, redirect) =
+        newest_commit(repository).map_err(|error| match error.code.as_str() {
+            FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
+            _ => ForgeError::Git(error.reason.clone()),
+        })?;
+    let commit = result.commit.insert(commit);
+    // Other redirects only add `.git`, or lead to HTTPS.
+    let is_renamed = |url: &String| !path_of(url).eq_ignore_ascii_case(path_of(&repository.url));
+    let current_url = url_in_api(repository).await.or(redirect);
+    result.renamed_to = current_url.filter(is_renamed);
     if let ForgeAction::ReadChecks { except } = action
         && except.as_ref() != Some(&*commit)
     {
         let api = ForgeApi::find(repository).await?;
-        for (path, pointer) in api.forge.check_lists(commit) {
-            for entry in api.list(&path, pointer).await? {
-                result.checks.add(&entry);
+        result.checks = api.checks(commit).await.map_err(|error| match error {
+            ForgeError::Refused(StatusCode::FORBIDDEN) => {
+                ForgeError::ChecksRefused(api.forge.permissions_for_checks())
             }
+            error => error,
+        })?;
+        if result.checks == Checks::default() {
+            result.parent = api.only_parent(commit).await?;
         }
         result.forge = Some(api.forge);
     }
     Ok(())
 }
 
-fn newest_commit(repository: &FetchTask) -> CommandResult<String> {
+/// The current URL of a repository at GitHub or GitLab, which may serve git under an old name without a redirect. Polls
+/// without a token do not ask, because GitHub allows them only 60 requests an hour.
+async fn url_in_api(repository: &FetchTask) -> Option<String> {
+    let token = repository.keys.password.as_ref();
+    let by_host = token.and_then(|_| Forge::of_host(&repository.url));
+    let key = match repository.forge.or(by_host)? {
+        Forge::GitHub => "clone_url",
+        Forge::GitLab => "http_url_to_repo",
+        Forge::Gitea => return None,
+    };
+    let api = ForgeApi::find(repository).await.ok()?;
+    let response = api.send(Method::GET, "", None).await.ok()?;
+    Some(read(response).await.ok()?[key].as_str()?.to_owned())
+}
+
+fn newest_commit(repository: &FetchTask) -> CommandResult<(String, Option<String>)> {
     let remote = RemoteRevision {
         address: &repository.url,
         branch: repository.branch.as_deref(),
@@ -152,20 +180,78 @@ impl<'a> ForgeApi<'a> {
         if let Some(body) = body {
             request = request.json(&body);
         }
-        let response = request.send().await.map_err(reqwest::Error::without_url)?;
+        let response = send_to_forge(request)
+            .await
+            .map_err(reqwest::Error::without_url)?;
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::UNAUTHORIZED => Err(ForgeError::Unauthorized),
-            status => Err(pause_of(response.status(), response.headers())
-                .map_or(ForgeError::Refused(status), ForgeError::RateLimited)),
+            status => {
+                let pause = pause_of(status, response.headers());
+                // Only the message may reveal a secondary rate limit of GitHub.
+                let body = match read(response).await {
+                    Err(ForgeError::Unreadable) => String::new(),
+                    body => body?.to_string(),
+                };
+                let unnamed = body.contains("rate limit").then_some(DEFAULT_PAUSE_SECONDS);
+                let pause = pause.or(unnamed);
+                Err(pause.map_or(ForgeError::Refused(status), ForgeError::RateLimited))
+            }
         }
+    }
+
+    /// Reads the checks of a commit. GitHub's check suites are left out, because an installed app has one for each
+    /// commit even if it runs nothing.
+    async fn checks(&self, commit: &str) -> Result<Checks, ForgeError> {
+        let listed = match self.forge.runs_list(commit) {
+            Some((path, pointer)) => self.list(&path, pointer).await,
+            None => Ok(Vec::new()),
+        };
+        let runs = match listed {
+            // The forge's own CI is turned off, or the token may only read jobs.
+            Err(ForgeError::Refused(StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)) => None,
+            listed => Some(listed?),
+        };
+        let (path, pointer) = self.forge.statuses_list(commit);
+        let mut jobs = self.list(&path, pointer).await?;
+        if self.forge == Forge::GitHub {
+            let path = format!("commits/{commit}/check-runs");
+            match self.list(&path, "/check_runs").await {
+                // Fine-grained tokens have no permission for check runs.
+                Err(ForgeError::Refused(StatusCode::FORBIDDEN)) if runs.is_some() => {}
+                listed => jobs.extend(listed?),
+            }
+        }
+        Ok(Checks::from_lists(&runs.unwrap_or_default(), jobs))
+    }
+
+    /// The parent of a commit; none for a merge, or if the token may not read it.
+    async fn only_parent(&self, commit: &str) -> Result<Option<String>, ForgeError> {
+        let (folder, key, pointer) = match self.forge {
+            Forge::GitHub | Forge::Gitea => ("git", "parents", "/0/sha"),
+            Forge::GitLab => ("repository", "parent_ids", "/0"),
+        };
+        let path = format!("/{folder}/commits/{commit}");
+        let body = match self.send(Method::GET, &path, None).await {
+            Err(ForgeError::Refused(status)) if status.is_client_error() => return Ok(None),
+            response => read(response?).await?,
+        };
+        let first = body[key].pointer(pointer).and_then(Value::as_str);
+        let is_merge = body[key].get(1).is_some();
+        Ok(if is_merge {
+            None
+        } else {
+            first.map(str::to_owned)
+        })
     }
 
     /// The entries of all pages of a list. A forge may use shorter pages than it is asked for.
     async fn list(&self, path: &str, pointer: &str) -> Result<Vec<Value>, ForgeError> {
         let mut all = Vec::new();
+        let separator = if path.contains('?') { '&' } else { '?' };
         for page in 1..=PAGES_MAX {
-            let path = format!("/{path}?page={page}&per_page={PAGE_LENGTH}&limit={PAGE_LENGTH}");
+            let path =
+                format!("/{path}{separator}page={page}&per_page={PAGE_LENGTH}&limit={PAGE_LENGTH}");
             let response = self.send(Method::GET, &path, None).await?;
             let links = response
                 .headers()

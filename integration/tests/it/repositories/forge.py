@@ -1,6 +1,15 @@
 """A forge: bare repositories by git's own http-backend, behind a name and a password, and the statuses of commits.
 
 forge.py DIRECTORY NAME PASSWORD prints its port. Statuses are lines of JSON in DIRECTORY/statuses.
+
+With DIRECTORY/api.json, it also has the API of GitHub Enterprise Server or GitLab for `acme/shop`. The file's keys:
+
+    kind                        "github" or "gitlab"
+    runs, check_runs, statuses  the lists, whose entries name their commit as `sha`. A run is listed before its jobs.
+    refuses                     for a list or "git": a key of REFUSALS
+    name                        the repository's name after a rename, which git does not reveal
+
+Requests to the API are logged in DIRECTORY/requests.
 """
 
 import base64
@@ -8,18 +17,41 @@ import json
 import os
 import subprocess
 import sys
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlencode
 
 directory, name, password = sys.argv[1:]
 login = "Basic " + base64.b64encode(f"{name}:{password}".encode()).decode()
 tokens = {f"Bearer {password}", f"token {password}"}
+
+REFUSALS = {
+    "expired": (401, {"message": "Bad credentials"}),
+    "permission": (403, {"message": "Resource not accessible by personal access token"}),
+    "scope": (403, {"error": "insufficient_scope"}),
+    # No header needs to announce it, and the primary limit still has requests left.
+    "secondary_limit": (403, {"message": "You have exceeded a secondary rate limit."}),
+    "primary_limit": (403, {"message": "API rate limit exceeded"}),
+    "missing": (404, {"message": "Not Found"}),
+}
+
+
+def scenario():
+    try:
+        with open(os.path.join(directory, "api.json")) as file:
+            return json.load(file)
+    except FileNotFoundError:
+        return {}
 
 
 class Forge(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
-        if self.headers.get("authorization") != login:
+        api = scenario()
+        if api and self.path.startswith("/api/"):
+            return self.serve_api(api)
+        if self.headers.get("authorization") != login or "git" in api.get("refuses", {}):
             return self.answer(401, b"", {"www-authenticate": 'Basic realm="forge"'})
         path, _, query = self.path.partition("?")
         body = self.body()
@@ -41,7 +73,7 @@ class Forge(BaseHTTPRequestHandler):
         self.answer(int(headers.pop("Status", "200").split()[0]), content, headers)
 
     def do_POST(self):
-        if "/statuses/" not in self.path:
+        if "/statuses/" not in self.path or scenario():
             return self.do_GET()
         if self.headers.get("authorization") not in tokens:
             return self.answer(401, b"", {})
@@ -49,6 +81,63 @@ class Forge(BaseHTTPRequestHandler):
         with open(os.path.join(directory, "statuses"), "a") as file:
             file.write(json.dumps(status) + "\n")
         self.answer(201, b"{}", {})
+
+    def serve_api(self, api):
+        body, origin = self.body(), f"http://{self.headers['host']}"
+        path, _, query = self.path.partition("?")
+        query, is_github = dict(parse_qsl(query)), api["kind"] == "github"
+        with open(os.path.join(directory, "requests"), "a") as file:
+            file.write(f"{self.command} {self.path}\n")
+        by_name = "/api/v3/repos/acme/shop" if is_github else "/api/v4/projects/acme%2Fshop"
+        by_id = "/api/v3/repositories/1" if is_github else "/api/v4/projects/1"
+        if not path.startswith((by_name, by_id)):
+            return self.refuse("missing")
+        if self.headers.get("authorization") not in tokens and (is_github or self.headers["private-token"] != password):
+            return self.refuse("expired")
+        if "name" in api and path.startswith(by_name):
+            status = 301 if self.command == "GET" else 307 if is_github else 405
+            return self.answer(status, b"{}", {"location": origin + self.path.replace(by_name, by_id)})
+        match [api["kind"], *path.removeprefix(by_name).removeprefix(by_id).split("/")[1:]]:
+            case [_]:
+                url = f"{origin}/{api.get('name', 'acme/shop')}.git"
+                return self.send_json(200, {"id": 1, "clone_url" if is_github else "http_url_to_repo": url}, {})
+            case [_, "hooks"] | [_, "statuses", _] if self.command == "POST":
+                return self.send_json(201, {"id": 1, **json.loads(body)}, {})
+            case [_, "hooks"]:
+                listed, key, commit = "hooks", None, None
+            case ["github", "git", "commits", commit] | ["gitlab", "repository", "commits", commit]:
+                command = ["git", "-C", f"{directory}/acme/shop.git", "rev-parse", f"{commit}^@"]
+                parents = subprocess.check_output(command, text=True).split()
+                found = {"parents": [{"sha": sha} for sha in parents]} if is_github else {"parent_ids": parents}
+                return self.send_json(200, found, {})
+            case ["github", "actions", "runs"]:
+                listed, key, commit = "runs", "workflow_runs", query.get("head_sha")
+            case ["github", "commits", commit, "check-runs"]:
+                listed, key = "check_runs", "check_runs"
+            case ["github", "commits", commit, "status"]:
+                listed, key = "statuses", "statuses"
+            case ["gitlab", "pipelines"]:
+                listed, key, commit = "runs", None, query.get("sha")
+            case ["gitlab", "repository", "commits", commit, "statuses"]:
+                listed, key = "statuses", None
+            case _:
+                return self.refuse("missing")
+        if refusal := api.get("refuses", {}).get(listed):
+            return self.refuse(refusal)
+        entries = [entry for entry in api.get(listed, []) if commit in (None, entry["sha"])]
+        number, length = int(query.get("page", 1)), min(int(query.get("per_page", 30 if is_github else 20)), 100)
+        page, headers = entries[(number - 1) * length : number * length], {}
+        if number * length < len(entries):
+            headers["link"] = f'<{origin}{path}?{urlencode({**query, "page": number + 1})}>; rel="next"'
+        self.send_json(200, {"total_count": len(entries), key: page} if key else page, headers)
+
+    def refuse(self, reason):
+        remaining = 0 if reason == "primary_limit" else 4000
+        limits = {"x-ratelimit-remaining": remaining, "x-ratelimit-reset": int(time.time()) + 2}
+        self.send_json(*REFUSALS[reason], limits if scenario()["kind"] == "github" else {})
+
+    def send_json(self, status, value, headers):
+        self.answer(status, json.dumps(value).encode(), {"content-type": "application/json", **headers})
 
     def body(self):
         if self.headers.get("transfer-encoding") != "chunked":

@@ -209,7 +209,7 @@ async fn webhook_is_created_and_polls_cover_for_it_without_undoing_a_rollback() 
     gitea
         .send("DELETE", "/users/ada/tokens/second", &Value::Null)
         .await?;
-    wait_for_reason(&dev, "refuses the token").await?;
+    wait_for_reason(&dev, "refused the token").await?;
     pm_line(&dev, "cluster hostname moved.localhost").await?;
     gitea.connect(&dev, "third", "--detach").await?;
     let moved = gitea.hooks().await?;
@@ -297,6 +297,25 @@ async fn commit_with_a_warning_is_deployed_after_its_approval() -> Result<()> {
     pm_line(&dev, "repository fetch shop").await?;
 
     assert_eq!(body(&dev, "shop").await?, "without exports");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn renamed_repository_is_still_deployed_and_its_new_address_is_shown() -> Result<()> {
+    let (dev, gitea) = start().await?;
+    let commit = gitea.push("renamed").await?;
+    gitea.connect(&dev, "first", "--wait-for-checks").await?;
+
+    gitea
+        .send("PATCH", REPOSITORY, &json!({ "name": "store" }))
+        .await?;
+    let path = format!("/repos/ada/store/statuses/{commit}");
+    let status = json!({ "context": "tests", "state": "success" });
+    gitea.send("POST", &path, &status).await?;
+
+    wait_for_body(&dev, "renamed").await?;
+    wait_for_reason(&dev, "ada/store").await?;
     dev.mark_passed();
     Ok(())
 }
