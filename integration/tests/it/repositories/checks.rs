@@ -270,13 +270,16 @@ async fn webhook_of_a_renamed_repository_still_deploys() -> Result<()> {
 }
 
 #[tokio::test]
-async fn poll_names_the_new_address_and_still_reads_checks() -> Result<()> {
+async fn checks_are_read_after_a_rename_and_a_failure_names_the_new_address() -> Result<()> {
     let mut gitlab = Scenario::start("gitlab", "--wait-for-checks").await?;
 
     gitlab.set("name", json!("acme/store"))?;
     let commit = gitlab.push("second").await?;
     gitlab.set("statuses", json!([job(&commit, 1, "success")]))?;
+    wait_for_body(&gitlab.dev, "second").await?;
 
+    gitlab.set("refuses", json!({ "statuses": "missing" }))?;
+    gitlab.push("third").await?;
     gitlab.shows("acme/store.git").await?;
     gitlab.ends_with("second").await
 }

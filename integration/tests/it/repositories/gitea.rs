@@ -302,7 +302,7 @@ async fn commit_with_a_warning_is_deployed_after_its_approval() -> Result<()> {
 }
 
 #[tokio::test]
-async fn renamed_repository_is_still_deployed_and_its_new_address_is_shown() -> Result<()> {
+async fn renamed_repository_is_still_deployed_and_a_failure_names_its_new_address() -> Result<()> {
     let (dev, gitea) = start().await?;
     let commit = gitea.push("renamed").await?;
     gitea.connect(&dev, "first", "--wait-for-checks").await?;
@@ -315,6 +315,7 @@ async fn renamed_repository_is_still_deployed_and_its_new_address_is_shown() -> 
     gitea.send("POST", &path, &status).await?;
 
     wait_for_body(&dev, "renamed").await?;
+    drop(gitea);
     wait_for_reason(&dev, "ada/store").await?;
     dev.mark_passed();
     Ok(())
