@@ -19,7 +19,7 @@ const SUBVERBS: [(&str, &str); 10] = [
     ("error-page", "set remove"),
     ("cron", "add remove"),
     ("log-drain", "add remove"),
-    ("repository", "previews"),
+    ("repository", "connect credentials previews"),
 ];
 
 /// Adds the flags to the flat list of verbs.

@@ -7,11 +7,14 @@ mod previews;
 use std::time::Duration;
 
 use clap::Subcommand;
-use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RepositoryView, VIEW};
+use common::api::repositories::{
+    DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RENEW, RepositoryView, VIEW,
+};
 use common::id::{ApplicationId, ApplicationName, JobId};
-use common::repository::FetchError;
+use common::repository::{FetchError, Keys};
 use common::time::Timestamp;
 
+use super::login::Secrets;
 use super::promote::ApplicationRef;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
@@ -25,6 +28,13 @@ pub(crate) enum RepositoryVerb {
     Remote(super::git::remote::RemoteArguments),
     /// Deploy an application from a repository whenever something is pushed there.
     Connect(connect::ConnectArguments),
+    /// Renew the token or deploy key of a repository; nothing else changes.
+    Credentials {
+        /// The application.
+        application: ApplicationName,
+        #[command(flatten)]
+        credentials: keys::KeyArguments,
+    },
     /// Give previews their own variables and secrets, or a scrubbed copy of the data.
     Previews(previews::PreviewsArguments),
     /// Show an application's repository, and the outcome of its latest commits.
@@ -54,6 +64,10 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
     match verb {
         RepositoryVerb::Remote(_) => unreachable!("it is dispatched without a connection"),
         RepositoryVerb::Connect(arguments) => connect::run(connection, arguments).await,
+        RepositoryVerb::Credentials {
+            application,
+            credentials,
+        } => renew(connection, application, credentials).await,
         RepositoryVerb::Previews(arguments) => previews::run(connection, arguments).await,
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
@@ -78,6 +92,27 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
             })
         }
     }
+}
+
+async fn renew(
+    connection: &Connection,
+    name: &ApplicationName,
+    arguments: &keys::KeyArguments,
+) -> CommandResult {
+    let action = format!("renew the credentials for the repository of `{name}`");
+    let id = connection.application(name).await?.id;
+    let url = view(connection, id, name).await?.url;
+    let mut made = keys::make(arguments, name, &url, &action)?;
+    if made.keys == Keys::default() {
+        // The cluster keeps the user.
+        made.keys.password = Some(Secrets::new(&action).ask("New token or password")?);
+    }
+    connection.change(&RENEW, id, &made.keys, &action).await?;
+    let output = serde_json::json!({ "public_key": made.public_key });
+    connection.print(&output, |_| match &made.public_key {
+        Some(key) if made.is_new => format!("Add this new deploy key to {url}:\n  {key}"),
+        Some(_) | None => format!("Renewed the credentials for {url}."),
+    })
 }
 
 async fn view(

@@ -11,7 +11,7 @@ use crate::secret::Secret;
 use crate::time::Timestamp;
 
 /// Deploy an application from a repository after every push. The application need not exist yet.
-pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<RepositoryView>> =
+pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<ConnectedRepository>> =
     Endpoint::post(
         "/v1/repositories",
         "connect the repository",
@@ -19,7 +19,18 @@ pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<Repositor
     )
     .role(UserRole::Developer)
     .anywhere()
+    .compared()
     .waits_up_to(HOOK_TIMEOUT);
+
+/// Replace the credentials of the repository, and nothing else.
+pub const RENEW: Endpoint<ApplicationId, NoQuery, Json<Keys>, ()> = Endpoint::put(
+    "/v1/applications/{application}/repository/credentials",
+    "renew the repository's credentials",
+    "Replace the credentials of the application's repository, and nothing else",
+)
+.answers(204)
+.role(UserRole::Developer)
+.compared();
 
 /// Show the repository of an application.
 pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<RepositoryView>> = Endpoint::get(
@@ -61,6 +72,8 @@ pub const HOOK: Endpoint<ApplicationId, NoQuery, Octets, Text> = Endpoint::post(
 const HOOK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(90);
 /// Shown as the branch if none was chosen.
 pub const MAIN_BRANCH: &str = "(main branch)";
+/// Asks for the repository's main branch. Git allows no branch of this name.
+pub const HEAD: &str = "HEAD";
 /// The shortest secret for signing webhooks.
 pub const HOOK_SECRET_MIN_CHARACTERS: usize = 16;
 
@@ -75,7 +88,7 @@ pub struct ConnectRepository {
     pub application: ApplicationName,
     /// The URL of the repository, without a password.
     pub url: String,
-    /// The branch to deploy; the repository's main branch if omitted.
+    /// The branch to deploy, or `HEAD` for the main branch. If omitted, it stays as it is, or is `HEAD` at first.
     pub branch: Option<String>,
     /// The place of the application in the repository.
     #[serde(default, skip_serializing_if = "ProjectFolder::is_default")]
@@ -94,6 +107,17 @@ pub struct ConnectRepository {
     pub polls: Option<bool>,
     /// True if a commit is deployed only after its checks have passed. If omitted, it stays as it is.
     pub waits_for_checks: Option<bool>,
+}
+
+/// The response to connecting a repository.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ConnectedRepository {
+    /// The repository.
+    #[serde(flatten)]
+    pub view: RepositoryView,
+    /// True if a fetch would undo a rollback or a manual deployment, so a client should not request it unasked.
+    #[serde(default)]
+    pub keeps_release: bool,
 }
 
 /// A repository, without its credentials.

@@ -1,7 +1,10 @@
 //! Applications that come from a repository whenever something is pushed there.
 
+mod checks;
+mod connection;
 mod deploy_key;
 mod gitea;
+mod held;
 mod scrubbing;
 
 use std::fs;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use common::api::repositories::{
-    CONNECT, ConnectRepository, DISCONNECT, FETCH, HOOK, HOOK_SECRET_MIN_CHARACTERS,
-    RepositoryView, VIEW,
+    CONNECT, ConnectRepository, ConnectedRepository, DISCONNECT, FETCH, HEAD, HOOK,
+    HOOK_SECRET_MIN_CHARACTERS, RENEW, RepositoryView, VIEW,
 };
 use common::forge::{self, Forge};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
@@ -13,14 +13,16 @@ use common::repository::Keys;
 use common::repository::{ForgeAction, ForgeResult};
 use common::secret::Secret;
 use pacemaker_core::State;
-use pacemaker_core::command::RecordHook;
 use pacemaker_core::command::{self, Command, WantFetch};
+use pacemaker_core::command::{RecordHook, RenewRepositoryKeys};
 use pacemaker_core::records::repositories::Watch;
 use pacemaker_core::records::repositories::{BRANCH, Repository};
 use pacemaker_core::records::users::Scope;
+use reqwest::Url;
 
 use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
+use crate::http::comparison::is_dry_run;
 use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
@@ -29,6 +31,7 @@ use crate::http::hooks::{self, HOOK_MAX_BYTES};
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
         typed(&CONNECT, connect),
+        typed(&RENEW, renew),
         typed(&VIEW, view),
         typed(&FETCH, fetch),
         typed(&DISCONNECT, disconnect),
@@ -39,34 +42,17 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn connect(
     api: Arc<Api>,
     call: Call<(), common::api::NoQuery, ConnectRepository>,
-) -> ApiResult<RepositoryView> {
-    let wanted = call.body;
+) -> ApiResult<ConnectedRepository> {
+    let mut wanted = call.body;
     let (workspace, name) = (&wanted.workspace, &wanted.application);
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     check_url(&wanted.url)?;
     let before = api.read(|state| known_repository(state, &wanted).cloned());
+    let branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone());
+    wanted.branch = branch.filter(|branch| branch != HEAD);
     let watch = api.read(|state| watch_of(state, &wanted))?;
-    let known = known_secrets(&api, &wanted);
+    let secrets = secrets_of(&api, before.as_ref(), &wanted)?;
     let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
-    let hook = wanted
-        .hook_secret
-        .filter(|secret| secret.reveal().chars().count() >= HOOK_SECRET_MIN_CHARACTERS);
-    let (keys, hook) = match known {
-        Some(known) => (known.keys, hook.or(Some(known.hook))),
-        None => (Keys::default(), hook),
-    };
-    let Some(hook) = hook else {
-        return Err(Failure::bad_request(
-            "hook_secret_short",
-            format!(
-                "`hook_secret` must have at least {HOOK_SECRET_MIN_CHARACTERS} random characters."
-            ),
-        ));
-    };
-    let secrets = Secrets {
-        keys: wanted.keys.unwrap_or(keys),
-        hook,
-    };
     let hook_secret = secrets
         .keys
         .password
@@ -91,17 +77,67 @@ async fn connect(
     });
     api.propose(call.key.once(connect)).await?;
     let id = find(&api, workspace, name)?;
-    if let Some(former) = before.filter(|former| former.url != repository.url) {
-        remove_hook(&api, id, &former).await;
+    let keeps_release =
+        before.is_some() && api.read(|state| is_rolled_back(state, workspace, name));
+    let mut hook_failure = None;
+    if !is_dry_run() {
+        if let Some(former) = before.filter(|former| former.url != repository.url) {
+            remove_hook(&api, id, &former).await;
+        }
+        if let Some(secret) = hook_secret {
+            hook_failure = add_hook(&api, id, &repository, secret).await?;
+        }
     }
-    let hook_failure = match hook_secret {
-        Some(secret) => add_hook(&api, id, &repository, secret).await?,
-        None => None,
-    };
-    Ok(RepositoryView {
+    let view = RepositoryView {
         hook_failure,
         ..show(&api, id)?
+    };
+    Ok(ConnectedRepository {
+        view,
+        keeps_release,
     })
+}
+
+/// True if a rollback or a manual deployment has replaced what the repository last deployed.
+fn is_rolled_back(state: &State, workspace: &WorkspaceStub, name: &ApplicationName) -> bool {
+    let Some(application) = state.deployed_to(workspace, name) else {
+        return false;
+    };
+    let repository = application.repository.as_ref();
+    let deployed = repository.map(|repository| &repository.watch.deployed);
+    match (deployed, application.current_version()) {
+        (Some(Some(deployed)), Some(live)) => deployed.release != live.revision,
+        (Some(None), Some(_)) => application.previous > application.current,
+        (None, _) | (_, None) => false,
+    }
+}
+
+async fn renew(
+    api: Arc<Api>,
+    call: Call<ApplicationId, common::api::NoQuery, Keys>,
+) -> ApiResult<()> {
+    let (application, mut keys) = (call.path, call.body);
+    let repository = api.read(|state| state.repository(application).cloned())?;
+    let refuse = |reason: &'static str| Err(Failure::bad_request("repository_invalid", reason));
+    let Some(Secrets { keys: old, hook }) = Secrets::open(&repository.secrets, &api.context) else {
+        return refuse(
+            "Could not decrypt its secrets: disconnect the repository, and connect it again.",
+        );
+    };
+    keys.user = keys.user.or(old.user);
+    keys.known_hosts = keys.known_hosts.or(old.known_hosts);
+    let is_http = repository.url.starts_with("https://") || repository.url.starts_with("http://");
+    if is_http && (keys.user.is_none() || keys.password.is_none()) {
+        return refuse("This repository needs a user (`--user NAME`) and a token.");
+    } else if !is_http && keys.private_key.is_none() {
+        return refuse("This repository needs a private key.");
+    }
+    let secrets = Secrets { keys, hook }.seal(&api.context);
+    let command = Command::RenewRepositoryKeys(RenewRepositoryKeys {
+        application,
+        secrets: secrets.map_err(|error| Failure::internal("sealing keys", &error))?,
+    });
+    api.propose(call.key.once(command)).await.map(drop)
 }
 
 /// Creates the webhook. Returns the reason if the forge does not allow that.
@@ -169,6 +205,10 @@ fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
         watch.head = None;
     }
     (watch.is_asked, watch.failing) = (watch.waits_for_checks, None);
+    if is_rolled_back(state, &wanted.workspace, &wanted.application) {
+        // No fetch follows, so a look must find a newer commit. That of an older leader would undo the rollback.
+        watch.is_asked = state.supports(Feature::HeldCommits);
+    }
     Ok(watch)
 }
 
@@ -203,13 +243,31 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
     !wanted.has_public_previews.unwrap_or(is_public_by_default)
 }
 
-/// The secrets that the cluster already has for the same address; another host must not get them.
-fn known_secrets(api: &Api, wanted: &ConnectRepository) -> Option<Secrets> {
-    let sealed = api.read(|state| {
-        let known = known_repository(state, wanted)?;
-        (known.url == wanted.url).then(|| known.secrets.clone())
+/// The secrets of a request, completed by those of the same repository; another host must not get them.
+fn secrets_of(
+    api: &Api,
+    before: Option<&Repository>,
+    wanted: &ConnectRepository,
+) -> ApiResult<Secrets> {
+    let origin = |url: &str| Url::parse(url).ok().map(|url| url.origin());
+    let is_renamed = before.is_some_and(|before| {
+        before.watch.findings.renamed_to.as_ref() == Some(&wanted.url)
+            && origin(&before.url) == origin(&wanted.url)
     });
-    Secrets::open(&sealed?, &api.context)
+    let (known_keys, known_hook) = before
+        .filter(|before| is_renamed || before.url == wanted.url)
+        .and_then(|before| Secrets::open(&before.secrets, &api.context))
+        .map(|known| (known.keys, known.hook))
+        .unzip();
+    let is_long = |secret: &Secret| secret.reveal().chars().count() >= HOOK_SECRET_MIN_CHARACTERS;
+    let Some(hook) = wanted.hook_secret.clone().filter(is_long).or(known_hook) else {
+        let reason = format!(
+            "`hook_secret` must have at least {HOOK_SECRET_MIN_CHARACTERS} random characters."
+        );
+        return Err(Failure::bad_request("hook_secret_short", reason));
+    };
+    let keys = wanted.keys.clone().or(known_keys).unwrap_or_default();
+    Ok(Secrets { keys, hook })
 }
 
 /// Refuses addresses that git would take for an option, or for a program to run.
@@ -270,7 +328,7 @@ fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
     let view = api.read(|state| {
         state
             .repository(application)
-            .map(|known| known.view(application, hook))
+            .map(|known| known.view(state, application, hook))
     });
     Ok(view?)
 }

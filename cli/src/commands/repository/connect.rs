@@ -1,17 +1,16 @@
 //! `pm repository connect`: connects an application to a repository, and says what is left to do there.
 
-use std::path::PathBuf;
-
 use agent::random_text;
 use clap::{Args, ValueHint};
 use common::api::NoQuery;
 use common::api::repositories::{CONNECT, ConnectRepository, RepositoryView, VIEW};
 use common::id::ApplicationName;
+use common::repository::Keys;
 use common::secret::Secret;
 use serde::Serialize;
 
 use super::fetch;
-use super::keys::{self, GeneratedKeys};
+use super::keys::{self, GeneratedKeys, KeyArguments};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
@@ -28,21 +27,17 @@ The cluster keeps the credentials, and never shows them. With a user and a token
 and reports the status of each commit to the forge.")]
 pub(crate) struct ConnectArguments {
     /// The application; it need not be deployed yet.
-    pub(super) application: ApplicationName,
+    application: ApplicationName,
     /// The repository's address.
     #[arg(value_hint = ValueHint::Url)]
-    pub(super) address: String,
-    /// The branch to deploy [default: the repository's main branch].
+    address: String,
+    /// The branch to deploy, or HEAD for the repository's main branch [default: as before, or HEAD].
     #[arg(long)]
     branch: Option<String>,
     #[command(flatten)]
     folder: FolderArguments,
-    /// The user whose token or password is asked for, for an https address.
-    #[arg(long, value_name = "NAME")]
-    pub(super) user: Option<String>,
-    /// A file with a private key without a passphrase, for ssh [default: a new key].
-    #[arg(long, value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
-    pub(super) key: Option<PathBuf>,
+    #[command(flatten)]
+    credentials: KeyArguments,
     /// Deploy each open pull request to a workspace of its own.
     #[arg(long)]
     pull_requests: bool,
@@ -76,23 +71,16 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     let name = &arguments.application;
     let action = format!("connect `{name}` to {}", arguments.address);
     let is_known = is_connected(connection, arguments).await?;
-    let keeps_keys = is_known && arguments.user.is_none() && arguments.key.is_none();
-    let generated = match keeps_keys {
-        true => None,
-        false => Some(keys::make(arguments, &action)?),
-    };
-    let (keys, public_key, is_new) = match generated {
-        Some(GeneratedKeys {
-            keys,
-            public_key,
-            is_new,
-        }) => (Some(keys), public_key, is_new),
-        None => (None, None, false),
-    };
-    let hook_secret = match is_known {
-        true => None,
-        false => Some(random_text()?),
-    };
+    let credentials = &arguments.credentials;
+    let generated = (!is_known || credentials.user.is_some() || credentials.key.is_some())
+        .then(|| keys::make(credentials, name, &arguments.address, &action))
+        .transpose()?;
+    let GeneratedKeys {
+        keys,
+        public_key,
+        is_new,
+    } = generated.unwrap_or_default();
+    let hook_secret = (!is_known).then(random_text).transpose()?;
     let request = ConnectRepository {
         workspace: connection.workspace.clone(),
         application: name.clone(),
@@ -101,22 +89,26 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
         has_previews: arguments.pull_requests,
         has_public_previews: arguments.public_previews,
         folder: arguments.folder.clone().into(),
-        keys,
+        keys: Some(keys).filter(|keys| *keys != Keys::default()),
         hook_secret: hook_secret.clone().map(Secret::new),
         polls: arguments.poll,
         waits_for_checks: arguments.wait_for_checks,
     };
-    let view = connection.change(&CONNECT, (), &request, &action).await?;
-    let id = view.application;
+    let response = connection.change(&CONNECT, (), &request, &action).await?;
+    let id = response.view.application;
     let connected = ConnectOutput {
-        view,
+        view: response.view,
         hook_secret,
         public_key,
     };
     connection.print(&connected, |connected| {
         next_steps(&request, connected, is_new)
     })?;
-    if is_new || connected.view.waits_for_checks {
+    if response.keeps_release {
+        let typed = with_workspace(name.as_str(), &connection.workspace);
+        connection.inform(&format!("A rollback or a manual deployment stays live until there is a new commit, or you run `pm repository fetch {typed}`."));
+    }
+    if is_new || response.keeps_release || connected.view.waits_for_checks {
         return Ok(());
     }
     fetch(connection, id, name, arguments.detach).await

@@ -1,19 +1,33 @@
 //! The credentials with which the cluster reads a repository: asked for, read from a file, or created.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
+use clap::{Args, ValueHint};
+use common::id::ApplicationName;
 use common::repository::Keys;
 use common::secret::Secret;
 
-use super::connect::ConnectArguments;
 use crate::commands::login::Secrets;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::source::public_part;
 use crate::projects::temporary::TemporaryDirectory;
+use crate::terminal::value;
 
 /// The largest file that is accepted as a key.
 const KEY_MAX_BYTES: u64 = 64 * 1024;
+
+/// The flags that choose the credentials.
+#[derive(Debug, Args)]
+pub(crate) struct KeyArguments {
+    /// The user whose token or password is asked for, for an https address.
+    #[arg(long, value_name = "NAME")]
+    pub(super) user: Option<String>,
+    /// A file with a private key without a passphrase, for ssh [default: a new key].
+    #[arg(long, value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    pub(super) key: Option<PathBuf>,
+}
 
 /// The credentials, and what the user has to know about them.
 #[derive(Debug, Default)]
@@ -26,8 +40,12 @@ pub(super) struct GeneratedKeys {
 }
 
 /// Gets the credentials that an address needs.
-pub(super) fn make(arguments: &ConnectArguments, action: &str) -> CommandResult<GeneratedKeys> {
-    let url = &arguments.address;
+pub(super) fn make(
+    arguments: &KeyArguments,
+    application: &ApplicationName,
+    url: &str,
+    action: &str,
+) -> CommandResult<GeneratedKeys> {
     let usage_error = |reason: &str| Err(CommandError::usage(action, reason));
     let Some((host, port)) = ssh_host(url) else {
         if arguments.key.is_some() {
@@ -65,7 +83,7 @@ pub(super) fn make(arguments: &ConnectArguments, action: &str) -> CommandResult<
     let new = temp_dir.path().join("key");
     let path = arguments.key.as_ref().unwrap_or(&new);
     if arguments.key.is_none() {
-        let comment = format!("paasmaker {}", arguments.application);
+        let comment = format!("paasmaker {application}");
         let mut command = Command::new("ssh-keygen");
         command.args(["-q", "-t", "ed25519", "-N", "", "-C", &comment, "-f"]);
         capture_stdout(command.arg(&new), action)?;

@@ -80,6 +80,9 @@ async function deployRepository(page, visitor) {
   await page.getByText("several applications").click();
   await deployPlanned(page, { "Repository URL": repository, "Application name": "pages", "Directory": "site", ...login });
   await openTab(page, "Repository");
+  await page.getByText("Renew the credentials").click();
+  await submit(page, login, "Save credentials");
+  await page.getByLabel("Token or password").waitFor({ state: "hidden" });
   await follow(page, "Edit");
   assert.equal(await page.getByLabel("Directory").inputValue(), "site");
   await run(page, "Deploy", /Nothing has changed/);

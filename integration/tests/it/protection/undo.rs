@@ -63,6 +63,7 @@ const OPERATIONS: &[((&str, &str), &[&str])] = &[
     (key(&protection::RETURN), &["run shop -- true", "protect shop --restore {point} --yes"]),
     (key(&repositories::CONNECT), &[CONNECT]),
     (key(&repositories::DISCONNECT), &[CONNECT, "repository disconnect shop"]),
+    (key(&repositories::RENEW), &[CONNECT, "repository credentials shop --user {user} <<< token{N}"]),
     (key(&rules::CHANGE), &["route maintenance on shop"]),
     (key(&rules::SET_WEIGHT), &[TRY, "release promote shop {release} --weight 100% --yes"]),
     (key(&runs::RUN), &["service shell shop db <<< DROP TABLE orders;"]),

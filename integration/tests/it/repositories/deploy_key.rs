@@ -10,6 +10,7 @@ use testing::{need, require};
 use tokio::process::{Child, Command};
 
 use super::{Forge, wait_for_body};
+use crate::support::pm_line;
 
 /// An SSH server that runs as the test's user, and accepts one key.
 struct Ssh {
@@ -85,6 +86,12 @@ async fn repository_is_fetched_with_a_deploy_key() -> Result<()> {
     let known = [&unknown[..], &["--key", key]].concat();
     dev.pm(&known).await?.success()?;
     wait_for_body(&dev, "first").await?;
+
+    let renewed = pm_line(&dev, "repository credentials shop").await?.stdout;
+    assert!(renewed.contains("ssh-ed25519 "), "{renewed}");
+    dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
+    pm_line(&dev, &format!("repository credentials shop --key {key}")).await?;
+    pm_line(&dev, "repository fetch shop").await?;
     dev.mark_passed();
     Ok(())
 }

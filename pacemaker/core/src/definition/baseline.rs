@@ -143,6 +143,7 @@ impl Baseline {
         let mut notes = self.transfer_effects(state, application, &mut wanted);
         notes.extend(self.protection_effects(state, application, &mut wanted));
         let mut effects = self.running.differences(&wanted);
+        effects.extend(self.running.repository_options(&wanted));
         effects.extend(notes);
         effects.extend(self.kept_versions(state, application, &wanted));
         // The rules of commands apply at once, and stay if the release fails.

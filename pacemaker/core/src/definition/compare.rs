@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::comparison::{Difference, Part, Risk};
 use common::api::definitions::Stopped;
+use common::api::repositories::MAIN_BRANCH;
 use common::application::image::ImageSource;
 use common::application::{InstanceTypeSpec, Program, VersionSpec};
 use common::id::{ApplicationName, WorkspaceStub};
@@ -11,6 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::records::definitions::{Code, Definition};
+use crate::records::repositories::Repository;
 use crate::records::rules::AccessRules;
 use crate::text::truncate_message;
 
@@ -161,6 +163,30 @@ impl Facts {
         facts
     }
 
+    fn of_repository(repository: &Repository) -> Self {
+        let Repository { folder, watch, .. } = repository;
+        let switch = |is_on| if is_on { "on" } else { "off" };
+        let previews = match (repository.has_previews, repository.has_private_previews) {
+            (false, _) => "off",
+            (true, true) => "private",
+            (true, false) => "public",
+        };
+        let branch = repository.branch.as_deref().unwrap_or(MAIN_BRANCH);
+        let manifest = folder.manifest.as_deref().unwrap_or("(default)");
+        let options = [
+            ("branch", branch),
+            ("directory", folder.directory.as_deref().unwrap_or(".")),
+            ("manifest", manifest),
+            ("previews", previews),
+            ("poll", switch(watch.polls)),
+            ("wait-for-checks", switch(watch.waits_for_checks)),
+        ];
+        let mut facts = Self::default();
+        facts.show(Part::Repository, options);
+        facts.add(Part::Repository, "credentials", &repository.secrets);
+        facts
+    }
+
     fn add_access(
         &mut self,
         AccessRules {
@@ -298,34 +324,45 @@ fn label(part: Part, name: &str) -> String {
     }
 }
 
-impl Definition {
-    /// Everything in which `wanted` differs.
-    pub(super) fn differences(&self, wanted: &Self) -> Vec<Effect> {
-        let (Facts(before), Facts(after)) = (Facts::of(self, wanted), Facts::of(wanted, self));
-        let keys: BTreeSet<_> = before
-            .keys()
-            .chain(after.keys())
-            .filter(|key| before.get(key) != after.get(key))
-            .collect();
-        let effects = keys.into_iter().map(|key| {
-            let change = match [&before, &after]
-                .map(|facts| facts.get(key).map(|fact| fact.shown.as_ref()))
-            {
+fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
+    let keys: BTreeSet<_> = before
+        .keys()
+        .chain(after.keys())
+        .filter(|key| before.get(key) != after.get(key))
+        .collect();
+    let effects = keys.into_iter().map(|key| {
+        let change =
+            match [&before, &after].map(|facts| facts.get(key).map(|fact| fact.shown.as_ref())) {
                 [Some(Some(old)), Some(Some(new))] if old != new => format!("{old} → {new}"),
                 [None, Some(Some(new))] => new.clone(),
                 [None, _] => "added".to_owned(),
                 [_, None] => "removed".to_owned(),
                 [Some(_), Some(_)] => "changed".to_owned(),
             };
-            let (part, name) = key.clone();
-            Effect {
-                text: format!("{}: {change}", label(part, &name)),
-                part,
-                name,
-                risk: None,
-            }
-        });
-        effects.collect()
+        let (part, name) = key.clone();
+        Effect {
+            text: format!("{}: {change}", label(part, &name)),
+            part,
+            name,
+            risk: None,
+        }
+    });
+    effects.collect()
+}
+
+impl Definition {
+    /// Everything in which `wanted` differs.
+    pub(super) fn differences(&self, wanted: &Self) -> Vec<Effect> {
+        compare(Facts::of(self, wanted), Facts::of(wanted, self))
+    }
+
+    /// The options of the repository that differ. They are not among the `differences`, whose summary is stored, and
+    /// so must be the same in older agents.
+    pub(super) fn repository_options(&self, wanted: &Self) -> Vec<Effect> {
+        match (&self.repository, &wanted.repository) {
+            (Some(old), Some(new)) => compare(Facts::of_repository(old), Facts::of_repository(new)),
+            (None, _) | (_, None) => Vec::new(),
+        }
     }
 
     /// The names of what a user has changed, for the audit log and the list of releases.

@@ -95,7 +95,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
     }),
     (Policy::Defines, endpoints! {
         notifications [ADD]
-        repositories [CONNECT DISCONNECT]
+        repositories [DISCONNECT]
     }),
     (Policy::Compared, endpoints! {
         applications [DEPLOY ROLLBACK RESTART COPY REBUILD ACT_ON_VERSION SCALE]
@@ -106,6 +106,7 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
         keep [CHANGE]
         log_drains [ADD REMOVE]
         protection [RETURN]
+        repositories [CONNECT RENEW]
         rules [CHANGE SET_WEIGHT]
         services [ROTATE ADD ATTACH DETACH]
         settings [CHANGE]

@@ -119,8 +119,7 @@ impl Guard {
                 needs.points = ids.into_iter().map(|id| (id, point.clone())).collect();
             }
             Policy::Defines => {
-                let id =
-                    api.read(|state| state.protected_owner(request.defined_application(state)?));
+                let id = api.read(|state| state.protected_owner(request.defined_application()?));
                 let point = NeededPoint {
                     depth: PointDepth::Definition,
                     summary: None,

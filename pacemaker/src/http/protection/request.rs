@@ -7,7 +7,6 @@ use axum::extract::{FromRequest as _, FromRequestParts as _, RawPathParams, Requ
 use common::api::comparison::{Difference, comparison_id};
 use common::api::notifications::{ChannelScope, NewChannel};
 use common::api::protection::Approvers;
-use common::api::repositories::ConnectRepository;
 use common::api::runs::RUN;
 use common::api::services::PlanRequest;
 use common::api::users::{self, InviteUser, SetRole};
@@ -113,7 +112,7 @@ impl GuardedRequest {
     }
 
     /// The application whose definition it changes, which its path or its body names.
-    pub(super) fn defined_application(&self, state: &State) -> Option<ApplicationId> {
+    pub(super) fn defined_application(&self) -> Option<ApplicationId> {
         if let Some(NewChannel {
             scope: ChannelScope::Application(id),
             ..
@@ -121,10 +120,7 @@ impl GuardedRequest {
         {
             return Some(id);
         }
-        self.application().or_else(|| {
-            let body: ConnectRepository = self.body()?;
-            Some(state.deployed_to(&body.workspace, &body.application)?.id)
-        })
+        self.application()
     }
 
     /// Describes the request in a user's words, given the action of its endpoint.

@@ -159,6 +159,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("get", buckets::UNKNOWN.path, User(Admin)),
     ("post", buckets::ADOPT.path, User(Admin)),
     ("post", repositories::CONNECT.path, Anywhere(Developer)),
+    ("put", repositories::RENEW.path, User(Developer)),
     ("get", repositories::VIEW.path, User(Developer)),
     ("post", repositories::FETCH.path, User(Developer)),
     ("delete", repositories::DISCONNECT.path, User(Developer)),

@@ -17,7 +17,7 @@ use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 use crate::pages::entry::random_error;
-use crate::pages::new_application::repository::reason;
+use crate::pages::new_application::repository::{credential_fields, reason, renew};
 use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -25,6 +25,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/repository", page(show))
         .route("/apps/{application}/previews", form(previews::change))
         .route("/apps/{application}/repository/fetch", form(fetch))
+        .route("/apps/{application}/repository/credentials", form(renew))
         .route("/apps/{application}/repository/secret", form(new_secret))
         .route(
             "/apps/{application}/repository/disconnect",
@@ -63,7 +64,12 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
     );
     match repository {
         Ok(repository) => {
-            let page = page.live("repository", connected(&app, &repository));
+            let page = page.live("repository", connected(&app, &repository)).fixed(html! {
+                details .folded {
+                    summary { "Renew the credentials" }
+                    form method="post" action=(app.path("/repository/credentials")) { (credential_fields()) div .actions { button { "Save credentials" } } }
+                }
+            });
             if repository.has_previews { previews::add(page, &visitor, &app).await } else { Ok(page) }
         }
         // The application exists; otherwise, loading it would have failed.
@@ -183,7 +189,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
         polls: None,
         waits_for_checks: None,
     };
-    let connected = visitor.change(&CONNECT, (), &request).await?;
+    let connected = visitor.change(&CONNECT, (), &request).await?.view;
     if connected.hook_forge.is_some() && connected.hook_failure.is_none() {
         return redirect(app.path("/repository"));
     }

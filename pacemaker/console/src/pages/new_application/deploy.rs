@@ -36,7 +36,7 @@ const CORRECTIONS: [&str; 5] = ["versions", "command", "port", "database", "vari
 /// The fields of a form by name.
 #[derive(Clone, Default, Deserialize)]
 #[serde(transparent)]
-pub(super) struct FormValues(BTreeMap<String, String>);
+pub(in crate::pages) struct FormValues(BTreeMap<String, String>);
 
 impl FormValues {
     /// The trimmed value of a field; empty if it is missing.

@@ -1,7 +1,7 @@
 //! Connects a repository, and follows its first deployment, which the cluster itself runs.
 
 use common::api::applications::VIEW as APPLICATION;
-use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, VIEW};
+use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, HEAD, RENEW, VIEW};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationId;
 use common::repository::{FetchError, FetchTask, Keys, ProjectFolder};
@@ -12,6 +12,7 @@ use super::deploy::{Deployed, FormValues, Submission};
 use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{CommandFailure, CommandResult, Step, bytes_of};
 use crate::fields::{field, invalid, optional};
+use crate::page::{FormResponse, redirect};
 use crate::pages::entry::random_error;
 use crate::session;
 use crate::start_command::stored_command;
@@ -28,16 +29,33 @@ pub(super) fn rare_fields(query: &FormValues) -> Markup {
         }
         details .whole {
             summary { "Private repository" }
-            div .fields .across {
-                (field("Username", "user").hint("For HTTPS."))
-                (field("Token or password", "password").input("password"))
-                (field("Host key", "known_hosts").hint("For SSH: the host's line from known_hosts."))
-                div .whole { (field("Private key", "private_key").lines(3)) }
-            }
+            (credential_fields())
         }
         div .whole { (field("Create a preview for each pull request", "previews").value(query.get("previews")).checkbox()) }
         @if query.has("url") { p .whole .hint { "Stored credentials stay. A different URL needs its own, and a new webhook secret." } }
     }
+}
+
+/// The fields for a token or a deploy key.
+pub(in crate::pages) fn credential_fields() -> Markup {
+    html! {
+        div .fields .across {
+            (field("Username", "user").hint("For HTTPS."))
+            (field("Token or password", "password").input("password"))
+            (field("Host key", "known_hosts").hint("For SSH: the host's line from known_hosts."))
+            div .whole { (field("Private key", "private_key").lines(3)) }
+        }
+    }
+}
+
+/// Replaces the credentials of a connected repository.
+pub(in crate::pages) async fn renew(
+    visitor: Visitor,
+    id: ApplicationId,
+    values: FormValues,
+) -> PageResult<FormResponse> {
+    visitor.change(&RENEW, id, &task(&values).keys).await?;
+    redirect(format!("/apps/{id}/repository"))
 }
 
 /// The repository that a form names.
@@ -87,7 +105,8 @@ pub(super) async fn connection(
         application: form.name.clone(),
         hook_secret: hook_secret(visitor, existing, &task.url).await?,
         url: task.url,
-        branch: task.branch,
+        // The form shows the present branch, so an empty field is a choice.
+        branch: task.branch.or_else(|| Some(HEAD.to_owned())),
         folder: task.folder,
         has_previews: form.values.has("previews"),
         has_public_previews: None,
@@ -103,7 +122,12 @@ pub(super) async fn deploy(
     request: ConnectRepository,
     is_new: bool,
 ) -> CommandResult<Deployed> {
-    let id = visitor.change(&CONNECT, (), &request).await?.application;
+    let connected = visitor.change(&CONNECT, (), &request).await?;
+    if connected.keeps_release {
+        let reason = "the connection was saved, but a rollback or a manual deployment stays live until there is a new commit, or you choose “Deploy latest commit”";
+        return Err(invalid(reason).into());
+    }
+    let id = connected.view.application;
     visitor.change(&FETCH, id, &()).await?;
     let Some(failure) = await_fetch(&visitor, id).await? else {
         return Ok(Deployed::default());
@@ -144,7 +168,7 @@ async fn await_fetch(visitor: &Visitor, id: ApplicationId) -> PageResult<Option<
 
 /// The reason why a commit was not deployed, with advice that fits the console.
 pub(in crate::pages) fn reason(error: &FetchError) -> CommandFailure {
-    let credentials = "enter the credentials under “Private repository”.";
+    let credentials = "enter the credentials under “Private repository”, or renew them on the application's Repository tab.";
     CommandFailure {
         code: error.code.clone(),
         why: error.why.trim_start_matches("fatal: ").to_owned(),

@@ -38,7 +38,7 @@ const COVERAGE: &[(&str, &[EndpointKey])] = &[
         key(&notifications::ADD), key(&repositories::CONNECT), key(&repositories::DISCONNECT), key(&crons::ADD),
         key(&crons::REMOVE), key(&definitions::SET_PREVIEWS), key(&domains::ADD), key(&domains::REMOVE),
         key(&keep::CHANGE), key(&log_drains::ADD), key(&log_drains::REMOVE), key(&rules::CHANGE), key(&services::ADD),
-        key(&services::ATTACH), key(&services::DETACH),
+        key(&services::ATTACH), key(&services::DETACH), key(&repositories::RENEW),
     ]),
     ("deploy", &[key(&applications::DEPLOY), key(&applications::REBUILD)]),
     ("rollback", &[key(&applications::ROLLBACK), key(&applications::ACT_ON_VERSION), key(&rules::SET_WEIGHT)]),
