@@ -32,6 +32,7 @@ const CALLS_MAX: usize = 32;
 const PARSE_ERROR: i32 = -32_700;
 const METHOD_NOT_FOUND: i32 = -32_601;
 const INTERNAL_ERROR: i32 = -32_603;
+const NOT_JSON: &str = "The message is not JSON.";
 
 /// Serves until the input has ended and all requests are answered. `verbs` is the definition of the command line.
 pub(crate) async fn serve(global: &GlobalArguments, verbs: clap::Command) -> CommandResult {
@@ -76,11 +77,7 @@ pub(crate) async fn serve(global: &GlobalArguments, verbs: clap::Command) -> Com
                 requests.push(request);
             }
             Err(_) if line.trim_ascii().is_empty() => {}
-            Err(_) => send(&failure(
-                &Value::Null,
-                PARSE_ERROR,
-                "The message is not JSON.",
-            ))?,
+            Err(_) => send(&failure(&Value::Null, PARSE_ERROR, NOT_JSON))?,
         }
     }
 }

@@ -186,6 +186,9 @@ pub struct ForgeResult {
     /// Its parent, if it has no checks and is not a merge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
+    /// True if a check of that parent has failed, or has not ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_parent_held: bool,
     /// Why the task failed.
     pub error: Option<FetchError>,
     /// The seconds for which the forge wants no further requests.

@@ -8,7 +8,7 @@ mod input;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Output, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use super::temporary::TemporaryDirectory;
 use crate::error::{CommandError, CommandResult, code};
@@ -212,8 +212,8 @@ impl RemoteRevision<'_> {
         })
     }
 
-    /// Asks for the newest commit of the branch, without fetching it. Also returns the URL that git was redirected to.
-    pub(crate) fn newest_commit(&self) -> CommandResult<(String, Option<String>)> {
+    /// Asks for the newest commit of the branch, without fetching it.
+    pub(crate) fn newest_commit(&self) -> CommandResult<String> {
         let action = format!("read {}", without_password(self.address));
         let name = self.branch.map_or_else(
             || "HEAD".to_owned(),
@@ -222,20 +222,14 @@ impl RemoteRevision<'_> {
         let mut command = git();
         self.credentials.add_to(&mut command);
         command.args(["ls-remote", "--", self.address, &name]);
-        command.env("LC_ALL", "C");
-        let output = output_of(command, "git", &action)?;
-        let redirect = String::from_utf8_lossy(&output.stderr)
-            .lines()
-            .find_map(|line| line.strip_prefix("warning: redirecting to "))
-            .map(|url| without_password(url.trim_end_matches('/')));
-        let listed = String::from_utf8_lossy(&output.stdout);
+        let listed = output_of(command, "git", &action)?;
         let mut references = listed.lines().filter_map(|line| line.split_once('\t'));
         let found = references.find(|(commit, listed)| {
             *listed == name && commit.bytes().all(|digit| digit.is_ascii_hexdigit())
         });
         let (commit, _) =
             found.ok_or_else(|| CommandError::failed(&action, "it does not have the branch"))?;
-        Ok((commit.to_owned(), redirect))
+        Ok(commit.to_owned())
     }
 
     fn fetch_by_git(&self, directory: &Path, action: &str) -> CommandResult {
@@ -377,9 +371,11 @@ fn run_quietly(command: Command, program: &str, action: &str) -> CommandResult {
 }
 
 /// The same, but returns its output.
-fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult<Output> {
+fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult<String> {
     match command.stdin(Stdio::null()).output() {
-        Ok(output) if output.status.success() => Ok(output),
+        Ok(output) if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        }
         Ok(output) => {
             let stderr = String::from_utf8_lossy(&output.stderr);
             // Lines of ssh end with `\r\n`.

@@ -411,13 +411,6 @@ pub struct ApplicationView {
     pub held_commit: Option<HeldCommit>,
 }
 
-impl std::fmt::Display for HeldCommit {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.reason)?;
-        self.next.iter().try_for_each(|next| write!(f, "; {next}"))
-    }
-}
-
 /// A service of an application.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -77,7 +77,7 @@ impl Forge {
     #[must_use]
     pub const fn permissions_for_checks(self) -> &'static str {
         match self {
-            Self::GitHub => "read access to Actions and Commit statuses, or the scope `repo`",
+            Self::GitHub => "`repo`, or read access to Contents, Actions and Commit statuses",
             Self::GitLab => "the scope `read_api`",
             Self::Gitea => "the scope `read:repository`",
         }

@@ -46,6 +46,12 @@ impl Checks {
         checks
     }
 
+    /// True if a check has failed, or has not ended.
+    #[must_use]
+    pub fn hold_back(&self) -> bool {
+        !self.failed.is_empty() || !self.pending.is_empty()
+    }
+
     /// Adds a job, unless it is a status of the cluster.
     pub fn add(&mut self, job: &Value) {
         let name = text(job, &["context", "name"]);

@@ -16,6 +16,13 @@ pub struct HeldCommit {
     pub next: Option<String>,
 }
 
+impl std::fmt::Display for HeldCommit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.reason)?;
+        self.next.iter().try_for_each(|next| write!(f, "; {next}"))
+    }
+}
+
 /// The kinds of reasons why a commit is not live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -43,6 +43,8 @@ pub(crate) use self::watch::RepositoryWatches;
 const SEALED: &str = "PM_REPOSITORY";
 /// The variable that tells a task what to fetch.
 const FETCH_VARIABLE: &str = "PM_FETCH";
+/// Connecting without disconnecting would need the webhook's secret, which is lost too.
+const KEYS_LOST: &str = "could not decrypt its keys: disconnect the repository, then connect it";
 /// The pause before a fetch is tried again if no node could run it.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// How often a fetch is tried before the failure is reported.
@@ -205,8 +207,7 @@ impl Repositories {
             })
         });
         let Some(request) = request else {
-            let reason = "could not decrypt its keys: connect the repository again";
-            return Ok(failed(reason));
+            return Ok(failed(KEYS_LOST));
         };
         let url = request.url.clone();
         // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.

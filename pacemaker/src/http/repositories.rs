@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::api::NoQuery;
 use common::api::repositories::{
     CONNECT, ConnectRepository, ConnectedRepository, DISCONNECT, FETCH, HEAD, HOOK,
     HOOK_SECRET_MIN_CHARACTERS, RENEW, RepositoryView, VIEW,
@@ -9,16 +10,12 @@ use common::api::repositories::{
 use common::forge::{self, Forge};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use common::protocol::Feature;
-use common::repository::Keys;
-use common::repository::{ForgeAction, ForgeResult};
+use common::repository::{ForgeAction, ForgeResult, Keys};
 use common::secret::Secret;
 use pacemaker_core::State;
-use pacemaker_core::command::{self, Command, WantFetch};
-use pacemaker_core::command::{RecordHook, RenewRepositoryKeys};
-use pacemaker_core::records::repositories::Watch;
-use pacemaker_core::records::repositories::{BRANCH, Repository};
+use pacemaker_core::command::{self, Command, RecordHook, RenewRepositoryKeys, WantFetch};
+use pacemaker_core::records::repositories::{BRANCH, Repository, Watch};
 use pacemaker_core::records::users::Scope;
-use reqwest::Url;
 
 use crate::duties::repositories::{Repositories, Secrets};
 use crate::http::Api;
@@ -41,7 +38,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn connect(
     api: Arc<Api>,
-    call: Call<(), common::api::NoQuery, ConnectRepository>,
+    call: Call<(), NoQuery, ConnectRepository>,
 ) -> ApiResult<ConnectedRepository> {
     let mut wanted = call.body;
     let (workspace, name) = (&wanted.workspace, &wanted.application);
@@ -50,7 +47,14 @@ async fn connect(
     let before = api.read(|state| known_repository(state, &wanted).cloned());
     let branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone());
     wanted.branch = branch.filter(|branch| branch != HEAD);
-    let watch = api.read(|state| watch_of(state, &wanted))?;
+    let mut watch = api.read(|state| watch_of(state, &wanted))?;
+    let is_replaced =
+        |state: &State| Some(state.deployed_to(workspace, name)?.is_branch_replaced());
+    let keeps_release = api.read(is_replaced) == Some(true);
+    if keeps_release {
+        // No fetch follows, so a look must find a newer commit. An older leader's look would undo the rollback.
+        watch.is_asked = api.read(|state| state.supports(Feature::HeldCommits));
+    }
     let secrets = secrets_of(&api, before.as_ref(), &wanted)?;
     let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
     let hook_secret = secrets
@@ -77,8 +81,6 @@ async fn connect(
     });
     api.propose(call.key.once(connect)).await?;
     let id = find(&api, workspace, name)?;
-    let keeps_release =
-        before.is_some() && api.read(|state| is_rolled_back(state, workspace, name));
     let mut hook_failure = None;
     if !is_dry_run() {
         if let Some(former) = before.filter(|former| former.url != repository.url) {
@@ -88,41 +90,20 @@ async fn connect(
             hook_failure = add_hook(&api, id, &repository, secret).await?;
         }
     }
-    let view = RepositoryView {
-        hook_failure,
-        ..show(&api, id)?
-    };
+    let mut view = show(&api, id)?;
+    view.hook_failure = hook_failure;
     Ok(ConnectedRepository {
         view,
         keeps_release,
     })
 }
 
-/// True if a rollback or a manual deployment has replaced what the repository last deployed.
-fn is_rolled_back(state: &State, workspace: &WorkspaceStub, name: &ApplicationName) -> bool {
-    let Some(application) = state.deployed_to(workspace, name) else {
-        return false;
-    };
-    let repository = application.repository.as_ref();
-    let deployed = repository.map(|repository| &repository.watch.deployed);
-    match (deployed, application.current_version()) {
-        (Some(Some(deployed)), Some(live)) => deployed.release != live.revision,
-        (Some(None), Some(_)) => application.previous > application.current,
-        (None, _) | (_, None) => false,
-    }
-}
-
-async fn renew(
-    api: Arc<Api>,
-    call: Call<ApplicationId, common::api::NoQuery, Keys>,
-) -> ApiResult<()> {
+async fn renew(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Keys>) -> ApiResult<()> {
     let (application, mut keys) = (call.path, call.body);
     let repository = api.read(|state| state.repository(application).cloned())?;
     let refuse = |reason: &'static str| Err(Failure::bad_request("repository_invalid", reason));
     let Some(Secrets { keys: old, hook }) = Secrets::open(&repository.secrets, &api.context) else {
-        return refuse(
-            "Could not decrypt its secrets: disconnect the repository, and connect it again.",
-        );
+        return refuse("Could not decrypt its keys: disconnect the repository, then connect it.");
     };
     keys.user = keys.user.or(old.user);
     keys.known_hosts = keys.known_hosts.or(old.known_hosts);
@@ -205,10 +186,6 @@ fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
         watch.head = None;
     }
     (watch.is_asked, watch.failing) = (watch.waits_for_checks, None);
-    if is_rolled_back(state, &wanted.workspace, &wanted.application) {
-        // No fetch follows, so a look must find a newer commit. That of an older leader would undo the rollback.
-        watch.is_asked = state.supports(Feature::HeldCommits);
-    }
     Ok(watch)
 }
 
@@ -243,19 +220,14 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
     !wanted.has_public_previews.unwrap_or(is_public_by_default)
 }
 
-/// The secrets of a request, completed by those of the same repository; another host must not get them.
+/// The secrets of a request, completed by those stored for the same address; another host must not get them.
 fn secrets_of(
     api: &Api,
     before: Option<&Repository>,
     wanted: &ConnectRepository,
 ) -> ApiResult<Secrets> {
-    let origin = |url: &str| Url::parse(url).ok().map(|url| url.origin());
-    let is_renamed = before.is_some_and(|before| {
-        before.watch.findings.renamed_to.as_ref() == Some(&wanted.url)
-            && origin(&before.url) == origin(&wanted.url)
-    });
     let (known_keys, known_hook) = before
-        .filter(|before| is_renamed || before.url == wanted.url)
+        .filter(|before| before.url == wanted.url)
         .and_then(|before| Secrets::open(&before.secrets, &api.context))
         .map(|known| (known.keys, known.hook))
         .unzip();

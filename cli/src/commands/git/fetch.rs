@@ -17,6 +17,7 @@ use crate::projects::revision;
 use crate::projects::source::{Credentials, RemoteRevision, Source, is_repository};
 use crate::terminal::output::Output;
 use crate::terminal::progress::write_stderr;
+use crate::terminal::suggestion::with_workspace;
 
 /// The variable that says what to fetch.
 pub(super) const REQUEST_VARIABLE: &str = "PM_FETCH";
@@ -57,9 +58,8 @@ async fn fetch_and_deploy(
     global: &GlobalArguments,
     fetched: &mut Fetched,
 ) -> CommandResult {
-    let next = format!(
-        "`pm repository credentials {application} --user NAME` asks for a token with read access"
-    );
+    let typed = with_workspace(application.as_str(), &global.workspace);
+    let next = format!("`pm repository credentials {typed} --user NAME` asks for a new token");
     let mut source = fetch(request, commit, &next)?;
     fetched.revision = revision::detect(&source.directory);
     let reporter = Reporter {

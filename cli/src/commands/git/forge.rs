@@ -57,7 +57,6 @@ pub(super) async fn run(output: Output) -> CommandResult {
         let mut failure = FetchError::new(host::error_chain(&error));
         if let ForgeError::Unauthorized | ForgeError::ChecksRefused(_) = error {
             FetchError::ACCESS_REFUSED.clone_into(&mut failure.code);
-            failure.why += "; `pm repository credentials` replaces the token";
         }
         result.error = Some(failure);
     }
@@ -73,16 +72,13 @@ async fn carry_out(
         result.forge = Some(api.forge);
         return api.set_hook(url, secret.as_ref()).await;
     }
-    let (commit, redirect) =
-        newest_commit(repository).map_err(|error| match error.code.as_str() {
-            FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
-            _ => ForgeError::Git(error.reason.clone()),
-        })?;
+    let commit = newest_commit(repository).map_err(|error| match error.code.as_str() {
+        FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
+        _ => ForgeError::Git(error.reason.clone()),
+    })?;
     let commit = result.commit.insert(commit);
-    // Other redirects only add `.git`, or lead to HTTPS.
     let is_renamed = |url: &String| !path_of(url).eq_ignore_ascii_case(path_of(&repository.url));
-    let current_url = url_in_api(repository).await.or(redirect);
-    result.renamed_to = current_url.filter(is_renamed);
+    result.renamed_to = url_in_api(repository).await.filter(is_renamed);
     if let ForgeAction::ReadChecks { except } = action
         && except.as_ref() != Some(&*commit)
     {
@@ -96,27 +92,29 @@ async fn carry_out(
         if result.checks == Checks::default() {
             result.parent = api.only_parent(commit).await?;
         }
+        if let Some(parent) = &result.parent {
+            result.is_parent_held = api.checks(parent).await?.hold_back();
+        }
         result.forge = Some(api.forge);
     }
     Ok(())
 }
 
-/// The current URL of a repository at GitHub or GitLab, which may serve git under an old name without a redirect. Polls
+/// The current URL of a repository, whose forge may serve git under an old name without a redirect. Polls
 /// without a token do not ask, because GitHub allows them only 60 requests an hour.
 async fn url_in_api(repository: &FetchTask) -> Option<String> {
     let token = repository.keys.password.as_ref();
     let by_host = token.and_then(|_| Forge::of_host(&repository.url));
     let key = match repository.forge.or(by_host)? {
-        Forge::GitHub => "clone_url",
+        Forge::GitHub | Forge::Gitea => "clone_url",
         Forge::GitLab => "http_url_to_repo",
-        Forge::Gitea => return None,
     };
     let api = ForgeApi::find(repository).await.ok()?;
     let response = api.send(Method::GET, "", None).await.ok()?;
     Some(read(response).await.ok()?[key].as_str()?.to_owned())
 }
 
-fn newest_commit(repository: &FetchTask) -> CommandResult<(String, Option<String>)> {
+fn newest_commit(repository: &FetchTask) -> CommandResult<String> {
     let remote = RemoteRevision {
         address: &repository.url,
         branch: repository.branch.as_deref(),
@@ -180,9 +178,8 @@ impl<'a> ForgeApi<'a> {
         if let Some(body) = body {
             request = request.json(&body);
         }
-        let response = send_to_forge(request)
-            .await
-            .map_err(reqwest::Error::without_url)?;
+        let response = send_to_forge(request).await;
+        let response = response.map_err(reqwest::Error::without_url)?;
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::UNAUTHORIZED => Err(ForgeError::Unauthorized),
@@ -236,13 +233,9 @@ impl<'a> ForgeApi<'a> {
             Err(ForgeError::Refused(status)) if status.is_client_error() => return Ok(None),
             response => read(response?).await?,
         };
-        let first = body[key].pointer(pointer).and_then(Value::as_str);
-        let is_merge = body[key].get(1).is_some();
-        Ok(if is_merge {
-            None
-        } else {
-            first.map(str::to_owned)
-        })
+        let parents = Some(&body[key]).filter(|parents| parents.get(1).is_none());
+        let parent = parents.and_then(|parents| parents.pointer(pointer)?.as_str());
+        Ok(parent.map(str::to_owned))
     }
 
     /// The entries of all pages of a list. A forge may use shorter pages than it is asked for.

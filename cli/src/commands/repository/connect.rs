@@ -4,13 +4,14 @@ use agent::random_text;
 use clap::{Args, ValueHint};
 use common::api::NoQuery;
 use common::api::repositories::{CONNECT, ConnectRepository, RepositoryView, VIEW};
+use common::forge::Forge;
 use common::id::ApplicationName;
 use common::repository::Keys;
 use common::secret::Secret;
 use serde::Serialize;
 
 use super::fetch;
-use super::keys::{self, GeneratedKeys, KeyArguments};
+use super::keys::{self, KeyArguments};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
@@ -74,12 +75,8 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     let credentials = &arguments.credentials;
     let generated = (!is_known || credentials.user.is_some() || credentials.key.is_some())
         .then(|| keys::make(credentials, name, &arguments.address, &action))
-        .transpose()?;
-    let GeneratedKeys {
-        keys,
-        public_key,
-        is_new,
-    } = generated.unwrap_or_default();
+        .transpose()?
+        .unwrap_or_default();
     let hook_secret = (!is_known).then(random_text).transpose()?;
     let request = ConnectRepository {
         workspace: connection.workspace.clone(),
@@ -89,7 +86,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
         has_previews: arguments.pull_requests,
         has_public_previews: arguments.public_previews,
         folder: arguments.folder.clone().into(),
-        keys: Some(keys).filter(|keys| *keys != Keys::default()),
+        keys: Some(generated.keys).filter(|keys| *keys != Keys::default()),
         hook_secret: hook_secret.clone().map(Secret::new),
         polls: arguments.poll,
         waits_for_checks: arguments.wait_for_checks,
@@ -99,16 +96,16 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     let connected = ConnectOutput {
         view: response.view,
         hook_secret,
-        public_key,
+        public_key: generated.public_key,
     };
     connection.print(&connected, |connected| {
-        next_steps(&request, connected, is_new)
+        next_steps(&request, connected, generated.is_new)
     })?;
     if response.keeps_release {
         let typed = with_workspace(name.as_str(), &connection.workspace);
         connection.inform(&format!("A rollback or a manual deployment stays live until there is a new commit, or you run `pm repository fetch {typed}`."));
     }
-    if is_new || response.keeps_release || connected.view.waits_for_checks {
+    if generated.is_new || response.keeps_release || connected.view.waits_for_checks {
         return Ok(());
     }
     fetch(connection, id, name, arguments.detach).await
@@ -165,14 +162,21 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
             .iter()
             .map(|reason| format!("The cluster could not create the webhook itself: {reason}.\n")),
     );
+    let typed = with_workspace(name.as_str(), &request.workspace);
     if view.waits_for_checks {
-        let typed = with_workspace(name.as_str(), &request.workspace);
         text += &format!(
             "Each commit waits for its checks, also the first. `pm repository show {typed}` says how far it is.\n"
         );
+        let known = view.hook_forge.or_else(|| Forge::of_host(&view.url));
+        for forge in known.map_or_else(|| Forge::ALL.to_vec(), |forge| vec![forge]) {
+            let permissions = forge.permissions_for_checks();
+            text += &format!("To read checks at {forge}, a token needs {permissions}.\n");
+            if forge == Forge::GitHub {
+                text += "A fine-grained token cannot see the check runs of other apps, so commits do not wait for them.\n";
+            }
+        }
     }
-    if let Some(key) = public_key.as_ref().filter(|_| is_new) {
-        let typed = with_workspace(name.as_str(), &request.workspace);
+    if is_new && let Some(key) = public_key {
         text += &format!(
             "\nAdd this deploy key to the repository, so that the cluster can read it. Then run `pm repository fetch {typed}`:\n  {key}\n"
         );

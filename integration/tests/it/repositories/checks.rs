@@ -11,8 +11,8 @@ use super::{Forge, Hook, PASSWORD, USER, connect, push_event, wait_for_body};
 use crate::support::{body, pm_line};
 
 /// A cluster that has deployed the first commit of a forge with an API.
-struct Scenario {
-    dev: DevProcess,
+pub(super) struct Scenario {
+    pub(super) dev: DevProcess,
     forge: Forge,
     hook: Hook,
     /// The content of `api.json`, which `forge.py` describes.
@@ -20,7 +20,7 @@ struct Scenario {
 }
 
 impl Scenario {
-    async fn start(kind: &str, option: &str) -> Result<Self> {
+    pub(super) async fn start(kind: &str, option: &str) -> Result<Self> {
         let intervals = "repository_poll=1000,repository_checks=1000";
         let dev = DevProcess::start_with(DevOptions {
             intervals,
@@ -40,14 +40,14 @@ impl Scenario {
         })
     }
 
-    fn set(&mut self, key: &str, value: Value) -> Result<()> {
+    pub(super) fn set(&mut self, key: &str, value: Value) -> Result<()> {
         self.api[key] = value;
         let draft = self.forge.directory.join("api.new");
         fs::write(&draft, self.api.to_string())?;
         Ok(fs::rename(&draft, draft.with_extension("json"))?)
     }
 
-    async fn push(&self, text: &str) -> Result<String> {
+    pub(super) async fn push(&self, text: &str) -> Result<String> {
         self.forge.push("main", text).await?;
         newest(&self.forge)
     }
@@ -75,7 +75,7 @@ impl Scenario {
         Ok(())
     }
 
-    async fn ends_with(self, text: &str) -> Result<()> {
+    pub(super) async fn ends_with(self, text: &str) -> Result<()> {
         wait_for_body(&self.dev, text).await?;
         self.dev.mark_passed();
         Ok(())
@@ -102,7 +102,7 @@ fn pipeline(commit: &str, id: u64, status: &str) -> Value {
     json!({ "sha": commit, "id": id, "ref": "main", "source": "push", "status": status })
 }
 
-fn job(commit: &str, pipeline: u64, status: &str) -> Value {
+pub(super) fn job(commit: &str, pipeline: u64, status: &str) -> Value {
     json!({ "sha": commit, "name": "tests", "pipeline_id": pipeline, "status": status })
 }
 
@@ -163,7 +163,9 @@ async fn token_that_cannot_read_workflow_runs_works_until_it_expires() -> Result
     wait_for_body(&github.dev, "second").await?;
 
     github.set("refuses", json!({ "git": "expired" }))?;
-    github.shows("pm repository credentials").await?;
+    github.shows("pm repository credentials shop").await?;
+    let status = pm_line(&github.dev, "status shop").await?.stdout;
+    assert_eq!(status.matches("repository credentials").count(), 1);
     github.ends_with("second").await
 }
 
@@ -232,6 +234,7 @@ async fn skipped_pipeline_does_not_ship_the_failed_commit_below_it() -> Result<(
 async fn task_names_the_parent_of_a_commit_without_checks() -> Result<()> {
     let mut scenario = Scenario::start("github", "--poll=false").await?;
     let parent = newest(&scenario.forge)?;
+    scenario.set("statuses", json!([job(&parent, 0, "failed")]))?;
     scenario.push("a typo [skip ci]").await?;
     let task = json!({
         "repository": { "url": scenario.forge.url, "keys": { "user": USER, "password": PASSWORD } },
@@ -248,6 +251,7 @@ async fn task_names_the_parent_of_a_commit_without_checks() -> Result<()> {
         let result: Value = serde_json::from_slice(&command.output().await?.stdout)?;
 
         assert_eq!(result["parent"], parent, "{result}");
+        assert_eq!(result["is_parent_held"], true, "{result}");
     }
     scenario.ends_with("first").await
 }
@@ -282,4 +286,17 @@ async fn checks_are_read_after_a_rename_and_a_failure_names_the_new_address() ->
     gitlab.push("third").await?;
     gitlab.shows("acme/store.git").await?;
     gitlab.ends_with("second").await
+}
+
+/// X3
+#[tokio::test]
+async fn connecting_says_what_a_fine_grained_token_needs_and_misses() -> Result<()> {
+    let github = Scenario::start("github", "--wait-for-checks").await?;
+
+    let line = format!("repository connect shop {}", github.forge.url);
+    let text = pm_line(&github.dev, &line).await?.stdout;
+
+    assert!(text.contains("Contents, Actions and Commit"), "{text}");
+    assert!(text.contains("check runs of other apps"), "{text}");
+    github.ends_with("first").await
 }

@@ -1,27 +1,16 @@
 //! If the branch and the live commit differ, every view says why.
 
-use std::fs;
-
 use anyhow::{Context as _, Result};
 use common::api::ApplicationView;
 use common::forge::held::HoldCause;
-use integration::{DevOptions, DevProcess, eventually};
+use integration::{DevProcess, eventually};
 use serde_json::json;
 
-use super::{Forge, connect, wait_for_body};
+use super::checks::{Scenario, job};
+use super::wait_for_body;
 use crate::console;
 use crate::notifications::Receivers;
 use crate::support::pm_line;
-
-/// Gives the newest commit a check with this result.
-fn report_check(forge: &Forge, state: &str) -> Result<()> {
-    let commit = fs::read_to_string(forge.directory.join("acme/shop.git/refs/heads/main"))?;
-    let status = json!({ "sha": commit.trim(), "context": "tests", "state": state });
-    let api = json!({ "kind": "github", "statuses": [status] });
-    let draft = forge.directory.join("api.new");
-    fs::write(&draft, api.to_string())?;
-    Ok(fs::rename(&draft, draft.with_extension("json"))?)
-}
 
 async fn status(dev: &DevProcess) -> Result<ApplicationView> {
     pm_line(dev, "status shop --format=json").await?.json()
@@ -56,42 +45,37 @@ async fn every_view_explains(dev: &DevProcess, cause: HoldCause, reason: &str) -
 #[tokio::test]
 async fn held_commit_is_in_every_view_and_is_announced_once() -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
-    let intervals = "repository_poll=1000,repository_checks=1000";
-    let dev = DevProcess::start_with(DevOptions {
-        intervals,
-        ..DevOptions::default()
-    })
-    .await?;
-    let forge = Forge::start(&dev).await?;
-    report_check(&forge, "success")?;
-    connect(&dev, &forge, &["--wait-for-checks"]).await?;
-    wait_for_body(&dev, "first").await?;
+    let mut github = Scenario::start("github", "--wait-for-checks").await?;
     let channel = ["webhook", "--app", "shop"];
     receivers
-        .add(&dev.config_home(), "/held", &channel)
+        .add(&github.dev.config_home(), "/held", &channel)
         .await?
         .success()?;
 
-    forge.push("main", "second").await?;
-    report_check(&forge, "pending")?;
-    every_view_explains(&dev, HoldCause::Waiting, "is waiting for its").await?;
+    let commit = github.push("second").await?;
+    github.set("statuses", json!([job(&commit, 0, "pending")]))?;
+    every_view_explains(&github.dev, HoldCause::Waiting, "is waiting for its").await?;
 
-    report_check(&forge, "failure")?;
-    every_view_explains(&dev, HoldCause::FailedChecks, "failed its checks: tests").await?;
+    github.set("statuses", json!([job(&commit, 0, "failure")]))?;
+    every_view_explains(
+        &github.dev,
+        HoldCause::FailedChecks,
+        "failed its checks: tests",
+    )
+    .await?;
     receivers.wait_for("/held", "failed its checks").await?;
 
-    pm_line(&dev, "repository fetch shop").await?;
-    wait_for_body(&dev, "second").await?;
+    pm_line(&github.dev, "repository fetch shop").await?;
+    wait_for_body(&github.dev, "second").await?;
     receivers.wait_for("/held", "Resolved").await?;
-    assert_eq!(status(&dev).await?.held_commit, None);
+    assert_eq!(status(&github.dev).await?.held_commit, None);
     let messages = receivers.received_at("/held");
     assert_eq!(messages.len(), 2, "{messages:?}");
     let first = messages.first().context("a message has arrived")?;
     assert!(first.body.contains("pm repository fetch shop"), "{first:?}");
 
-    pm_line(&dev, "rollback shop").await?;
-    every_view_explains(&dev, HoldCause::Rollback, "in a rollback").await?;
+    pm_line(&github.dev, "rollback shop").await?;
+    every_view_explains(&github.dev, HoldCause::Rollback, "in a rollback").await?;
     receivers.wait_for("/held", "in a rollback").await?;
-    dev.mark_passed();
-    Ok(())
+    github.ends_with("first").await
 }

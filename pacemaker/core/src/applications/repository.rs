@@ -179,15 +179,13 @@ impl LogCommand for ConnectRepository {
                 change.add_application(application);
             }
             (Some((id, true)), None) => change.remove_application_record(id),
-            (Some((id, _)), repository) => {
+            (Some((id, _)), mut repository) => {
                 if let Some(application) = change.application(id) {
-                    let deployed = application.deployed_commit();
+                    if remembers && let Some(repository) = &mut repository {
+                        repository.remember(application);
+                    }
                     let before = application.repository.take();
                     application.repository = repository.map(|mut repository| {
-                        if remembers && let Some(before) = &before {
-                            repository.remember(before);
-                            repository.watch.deployed = deployed;
-                        }
                         // Previews that must be removed are still pending.
                         repository.wanted = before.map(|one| one.wanted).unwrap_or_default();
                         repository
@@ -403,7 +401,7 @@ impl Repository {
             waits_for_checks: self.watch.waits_for_checks,
             hook_forge: self.watch.hook_forge,
             hook_failure: None,
-            not_live: state.held_commit(application).map(|held| held.reason),
+            not_live: state.held_commit(application).map(|held| held.to_string()),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::api::documents::DomainDocument;
 use common::id::{HostPattern, InstanceTypeName};
+use common::protocol::Feature;
 use common::rules::Maintenance;
 use common::settings::{Settings, VALUE_MAX_BYTES, VariableName};
 
@@ -213,11 +214,12 @@ impl Transition<'_> {
     /// Stores the result of [`State::defined`]. A release may have changed the other fields of the record since.
     pub(super) fn write_definition(
         &mut self,
-        defined: Application,
+        mut defined: Application,
         before: &Definition,
         wanted: &Definition,
     ) {
-        let id = defined.id;
+        let (id, index) = (defined.id, self.index());
+        let remembers = self.state.supports(Feature::HeldCommits);
         if let Some(application) = self.application(id) {
             (application.settings, application.overrides) = (defined.settings, defined.overrides);
             (application.attached, application.keep) = (defined.attached, defined.keep);
@@ -225,6 +227,10 @@ impl Transition<'_> {
             (application.added_crons, application.previews) =
                 (defined.added_crons, defined.previews);
             if before.repository != wanted.repository {
+                if remembers && let Some(repository) = &mut defined.repository {
+                    repository.remember(application);
+                    repository.watch.changed = index;
+                }
                 application.repository = defined.repository;
             }
         }

@@ -1,6 +1,9 @@
 //! Announces commits that are not live, in words that viewers may read.
 
-use common::forge::held::{HeldCommit, HoldCause};
+use common::forge::held::HeldCommit;
+use common::forge::held::HoldCause::{
+    FailedChecks, FailedDeployment, ForcePush, RefusedToken, Renamed, Rollback, Unreadable, Waiting,
+};
 use common::id::ApplicationId;
 
 use super::Alert;
@@ -11,16 +14,14 @@ impl State {
     /// [`Self::held_commit`] without the repository's address and errors, which only developers may see.
     #[must_use]
     pub fn redacted_held_commit(&self, id: ApplicationId) -> Option<HeldCommit> {
-        use HoldCause::{FailedChecks, ForcePush, Rollback, Waiting};
-
         let mut held = self.held_commit(id)?;
         let show = ("show", "has the details");
         let (reason, (verb, effect)) = match held.cause {
             Waiting | FailedChecks | Rollback | ForcePush => (None, ("fetch", "deploys it anyway")),
-            HoldCause::RefusedToken => (Some("the forge refuses the credentials"), show),
-            HoldCause::Unreadable => (Some("the repository could not be read"), show),
-            HoldCause::Renamed => (Some("the repository was renamed"), show),
-            HoldCause::FailedDeployment => (Some("the last push was not deployed"), show),
+            RefusedToken => (Some("the forge refuses the credentials"), show),
+            Unreadable => (Some("the repository could not be read"), show),
+            Renamed => (Some("the repository was renamed"), show),
+            FailedDeployment => (Some("the last push was not deployed"), show),
         };
         let typed = self.typed(id);
         held.reason = reason.map_or(held.reason, str::to_owned);
@@ -37,13 +38,12 @@ impl State {
         let is_reported = self.failed_fetch(application).is_some();
         let (cause, event) = match held.cause {
             // The time identifies the commit, so that the next one is announced too.
-            HoldCause::FailedChecks | HoldCause::ForcePush => ("held-commit", Some(head?.seen)),
-            HoldCause::Rollback if !is_automatic => ("held-commit", None),
+            FailedChecks | ForcePush => ("held-commit", Some(head?.seen)),
+            Rollback if !is_automatic => ("held-commit", None),
             // The alert that follows after an hour has the same cause, and so is not sent.
-            HoldCause::RefusedToken | HoldCause::Renamed if !is_reported => {
-                ("repository-watch", None)
-            }
-            _ => return None,
+            RefusedToken | Renamed if !is_reported => ("repository-watch", None),
+            Waiting | Rollback | RefusedToken | Renamed => return None,
+            Unreadable | FailedDeployment => return None,
         };
         let alert = self.alert(application.id, cause, &held.reason, &held.next?)?;
         Some(Alert { event, ..alert })

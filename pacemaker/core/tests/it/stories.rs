@@ -26,7 +26,7 @@ mod nightly;
 mod nodes;
 mod notifications;
 mod notified_commits;
-mod notified_endings;
+pub(crate) mod notified_endings;
 mod packages;
 mod placement;
 mod policies;

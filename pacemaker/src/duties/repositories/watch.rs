@@ -21,11 +21,11 @@ use pacemaker_core::records::users::Scope;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::{FETCH_VARIABLE, Repositories, RetryReason, Secrets};
+use super::{FETCH_VARIABLE, KEYS_LOST, Repositories, RetryReason, Secrets};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::nodes::task::DelegatedTask;
 
-/// The time between two polls, which use git and so do not count towards the limits of a forge's API.
+/// The time between two polls. Unless a commit is held, a poll uses git and at most one request to the forge's API.
 const POLL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
 /// The time between two looks at checks that are running.
 const CHECKS: Interval = Interval::new("repository_checks", Duration::from_secs(30));
@@ -165,9 +165,7 @@ impl Repositories {
             url: repository.url.clone(),
             branch: repository.branch.clone(),
             folder: repository.folder.clone(),
-            keys: secrets
-                .ok_or_else(|| failed("could not decrypt its keys: connect the repository again"))?
-                .keys,
+            keys: secrets.ok_or_else(|| failed(KEYS_LOST))?.keys,
             forge: repository.watch.hook_forge,
         };
         let request = serde_json::to_string(&ForgeTask { repository, action })

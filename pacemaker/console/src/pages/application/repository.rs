@@ -89,7 +89,7 @@ async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageRe
 
 fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
     html! {
-        @if let Some(reason) = &repository.not_live { p .note { b { "The newest commit is not live. " } (crate::labels::capitalized(reason)) } }
+        @if let Some(held) = &app.view.held_commit { p .note { b { "The newest commit is not live. " } (crate::labels::capitalized(&held.reason)) } }
         dl .facts {
             dt { "URL" } dd { code { (repository.url) } }
             dt { "Branch" } dd { (repository.branch.as_deref().unwrap_or("main branch")) }

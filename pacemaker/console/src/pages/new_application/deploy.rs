@@ -87,9 +87,11 @@ pub(super) async fn deploy(
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Deployed {
-    job: Option<JobId>,
+    pub(super) job: Option<JobId>,
     #[serde(flatten)]
-    story: JobStory,
+    pub(super) story: JobStory,
+    /// True if a repository was connected again, and a rollback or a manual deployment stays live.
+    pub(super) keeps_release: bool,
 }
 
 impl Submission {
@@ -142,10 +144,11 @@ impl Submission {
                 .filter(|job| Some(*job) > before);
             let job = match ended {
                 Some(Err(failure)) => Some(failure.job.ok_or(failure)?),
-                Some(Ok(Deployed { job: None, .. })) if begun.is_none() => {
-                    return Ok(Outcome::Show(
-                        html! { p .note { "Nothing has changed: this is deployed already." } },
-                    ));
+                Some(Ok(deployed)) if deployed.job.or(begun).is_none() => {
+                    return Ok(Outcome::Show(html! { p .note {
+                        @if deployed.keeps_release { "The connection is saved. A rollback or a manual deployment stays live until there is a new commit, or you choose “Deploy latest commit”." }
+                        @else { "Nothing has changed: this is deployed already." }
+                    } }));
                 }
                 Some(Ok(deployed)) => deployed.job.or(begun),
                 None => begun,

@@ -124,8 +124,10 @@ pub(super) async fn deploy(
 ) -> CommandResult<Deployed> {
     let connected = visitor.change(&CONNECT, (), &request).await?;
     if connected.keeps_release {
-        let reason = "the connection was saved, but a rollback or a manual deployment stays live until there is a new commit, or you choose “Deploy latest commit”";
-        return Err(invalid(reason).into());
+        return Ok(Deployed {
+            keeps_release: true,
+            ..Deployed::default()
+        });
     }
     let id = connected.view.application;
     visitor.change(&FETCH, id, &()).await?;

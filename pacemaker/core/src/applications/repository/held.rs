@@ -29,7 +29,7 @@ impl State {
 
 fn unreadable(repository: &Repository, name: &str) -> Option<HeldCommit> {
     let (since, error) = repository.watch.failing.as_ref()?;
-    let mut reason = format!("the repository could not be read since {since}: {error}");
+    let mut reason = format!("the repository has been unreadable since {since}: {error}");
     let mut next = format!("`pm repository credentials {name}` renews the credentials");
     let cause = if repository.watch.findings.is_refused {
         HoldCause::RefusedToken
@@ -79,13 +79,12 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
             (FailedChecks, reason.to_owned())
         }
         Verdict::Deploy if repository.last_error().is_some() => return None,
-        _ if application.is_overruled(&commit) => {
-            let live = application.current?;
-            let reason = format!("gave way to release {live} in a rollback or a manual deployment");
-            (Rollback, reason)
+        Verdict::Deploy | Verdict::Earlier if application.is_overruled(&commit) => {
+            let reason = "was replaced in a rollback or a manual deployment";
+            (Rollback, reason.to_owned())
         }
         Verdict::Earlier => {
-            let reason = "was deployed before, and is the newest again after a force-push";
+            let reason = "is an earlier commit that a force-push has brought back";
             (ForcePush, reason.to_owned())
         }
         Verdict::Deploy => (FailedDeployment, "could not be deployed".to_owned()),
@@ -124,15 +123,10 @@ fn failed_deployment(
 /// The command that connects to `url`, with the options that would otherwise be reset.
 fn connect_command(repository: &Repository, name: &str, url: &str) -> String {
     let mut command = format!("pm repository connect {name} {}", quoted(url));
-    for (flag, value) in [
-        ("dir", &repository.folder.directory),
-        ("manifest", &repository.folder.manifest),
-    ] {
-        command.extend(
-            value
-                .iter()
-                .map(|text| format!(" --{flag}={}", quoted(text))),
-        );
+    let folder = &repository.folder;
+    for (flag, value) in [("dir", &folder.directory), ("manifest", &folder.manifest)] {
+        let value = value.as_deref().map(quoted);
+        command.extend(value.map(|value| format!(" --{flag}={value}")));
     }
     let must_repeat = url != repository.url && repository.watch.waits_for_checks;
     command.extend(must_repeat.then_some(" --wait-for-checks"));
@@ -169,15 +163,21 @@ impl Application {
         })
     }
 
+    /// True if a rollback or a manual deployment has replaced what the branch last deployed.
+    #[must_use]
+    pub fn is_branch_replaced(&self) -> bool {
+        match self.deployed_commit() {
+            _ if self.repository.is_none() || self.current.is_none() => false,
+            Some(last) => !self.is_live(&last.commit),
+            None => self.previous > self.current,
+        }
+    }
+
     /// True if deploying this commit again would undo a rollback or a manual deployment.
     pub(super) fn is_overruled(&self, commit: &str) -> bool {
         let versions = self.versions.values();
         let retreated = versions.filter(|version| version.retreat.is_some());
         let mut retreated = retreated.filter_map(|version| version.revision.as_ref());
-        let is_replaced = match self.deployed_commit() {
-            Some(last) => !self.is_live(&last.commit),
-            None => self.previous > self.current,
-        };
-        is_replaced || retreated.any(|revision| revision.commit == commit)
+        self.is_branch_replaced() || retreated.any(|revision| revision.commit == commit)
     }
 }

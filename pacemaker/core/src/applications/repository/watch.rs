@@ -117,7 +117,8 @@ impl State {
         let watch = &application.repository.as_ref()?.watch;
         let remembers = self.supports(Feature::HeldCommits);
         let mut findings = watch.findings.clone();
-        findings.has_checks = watch.expects_checks() || result.checks != Checks::default();
+        findings.has_checks =
+            watch.expects_checks() || result.is_parent_held || result.checks != Checks::default();
         let outcome = if let (None, Some(commit)) = (&result.error, &result.commit) {
             findings.renamed_to = result.renamed_to.as_deref().map(truncate_message);
             let known = watch.head.as_ref().filter(|head| head.commit == *commit);
@@ -294,9 +295,18 @@ impl Repository {
         }
     }
 
-    /// Takes over what the connection that it replaces has learned.
-    pub(super) fn remember(&mut self, before: &Self) {
+    /// Takes over what the application's present connection has learned, before replacing it.
+    pub(crate) fn remember(&mut self, application: &Application) {
+        let Some(before) = &application.repository else {
+            return;
+        };
+        self.wanted.clone_from(&before.wanted);
         let watch = &mut self.watch;
+        watch.deployed = application.deployed_commit();
+        if self.url == before.url {
+            (watch.hook_forge, watch.sender) = (before.watch.hook_forge, before.watch.sender);
+            watch.hook_url.clone_from(&before.watch.hook_url);
+        }
         watch.is_asked |= before.watch.is_asked;
         watch.findings.has_checks = watch.waits_for_checks && before.watch.expects_checks();
         watch.head = None;

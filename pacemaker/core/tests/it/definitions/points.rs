@@ -7,15 +7,19 @@ use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{AdoptProtocol, Command, MakePoint, MarkPoint, ReturnToPoint};
+use pacemaker_core::command::{
+    AdoptProtocol, Command, MakePoint, MarkPoint, RenewRepositoryKeys, ReturnToPoint,
+};
 use pacemaker_core::limits::{POINTS_MAX, PROTECTED_PERIOD, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::protection::{GapHandling, PointDepth, PointRequest};
+use pacemaker_core::records::repositories::Watch;
 use pacemaker_core::records::settings::Value;
 
 use super::generators::sealed;
 use super::{
     DEFAULT, application, definition, deploy, manifest, requests, serve_until, try_run, world_with,
 };
+use crate::stories::notified_endings::connect;
 use crate::stories::protection::protect;
 use crate::world::World;
 
@@ -286,4 +290,33 @@ fn point_of_format_5_restores_its_release_and_its_data() {
     try_run(&mut world, &undo).unwrap();
 
     assert_eq!((definition(&world, DEFAULT), world.rows), before);
+}
+
+#[test]
+fn undoing_a_renewal_keeps_the_webhook() {
+    let mut world = shop();
+    let application = id(&world);
+    let watch = Watch {
+        hook_url: Some("https://cluster.test/hook".to_owned()),
+        ..Watch::default()
+    };
+    connect(&mut world, application, watch);
+    let before = world.state.repository(application).unwrap().clone();
+    let renew = RenewRepositoryKeys {
+        application,
+        secrets: sealed(1),
+    };
+    try_run(&mut world, &Command::RenewRepositoryKeys(renew)).unwrap();
+    let point = points(&world)
+        .iter()
+        .map(|point| point.number)
+        .max()
+        .unwrap();
+
+    let undo = return_to(&world, point, true);
+    try_run(&mut world, &undo).unwrap();
+
+    let after = world.state.repository(application).unwrap();
+    assert_eq!(after.secrets, before.secrets);
+    assert_eq!(after.watch.hook_url, before.watch.hook_url);
 }

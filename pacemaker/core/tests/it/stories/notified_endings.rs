@@ -75,7 +75,7 @@ fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
     assert!(!world.state.is_undecided(cause, &served_elsewhere));
 }
 
-pub(super) fn connect(world: &mut World, application: ApplicationId, watch: Watch) {
+pub(crate) fn connect(world: &mut World, application: ApplicationId, watch: Watch) {
     let repository = Repository {
         folder: common::repository::ProjectFolder::default(),
         url: "https://git.test/hello".to_owned(),

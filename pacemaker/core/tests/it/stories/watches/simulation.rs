@@ -63,7 +63,11 @@ struct Project {
     accepted: BTreeSet<usize>,
     /// Every commit that was fetched.
     fetched: BTreeSet<usize>,
-    /// The commit that was fetched last.
+    /// The number of coming deployments that fail.
+    failures_ahead: u32,
+    /// The commit of the last fetch, if its deployment failed.
+    failed: Option<usize>,
+    /// The commit of the last successful fetch.
     last_fetched: usize,
     is_rolled_back: bool,
 }
@@ -84,6 +88,8 @@ impl Project {
             renamed_to: None,
             accepted: BTreeSet::new(),
             fetched: BTreeSet::new(),
+            failures_ahead: 0,
+            failed: None,
             last_fetched: 0,
             is_rolled_back: false,
         };
@@ -171,7 +177,8 @@ impl Project {
             let check = |status: &str| json!({ "context": "tests", "status": status });
             match commit.change {
                 Change::Skipped | Change::Elsewhere => {
-                    result.parent = Some(commit.parent.to_string())
+                    result.parent = Some(commit.parent.to_string());
+                    result.is_parent_held = self.commits[commit.parent].change == Change::Broken;
                 }
                 _ if !commit.has_ended => result.checks.add(&check("pending")),
                 Change::Good => result.checks.add(&check("success")),
@@ -235,7 +242,10 @@ impl Project {
             subject: String::new(),
             is_changed: false,
         };
-        if !self.is_live(index) {
+        let fails = self.failures_ahead > 0 && !self.is_live(index);
+        if fails {
+            self.failures_ahead -= 1;
+        } else if !self.is_live(index) {
             self.deploy(&revision);
         }
         self.record(RecordFetch {
@@ -244,14 +254,17 @@ impl Project {
             asked: wanted.asked,
             fetched: Fetched {
                 revision: Some(revision),
-                version: self.release(),
+                version: if fails { None } else { self.release() },
                 url: None,
             },
-            failure: None,
-            error: None,
+            failure: fails.then(|| "the build failed".to_owned()),
+            error: fails.then(|| FetchError::new("the build failed")),
         });
         self.fetched.insert(index);
-        (self.last_fetched, self.is_rolled_back) = (index, false);
+        self.failed = fails.then_some(index);
+        if !fails {
+            (self.last_fetched, self.is_rolled_back) = (index, false);
+        }
         Some(index)
     }
 
@@ -317,7 +330,7 @@ impl Project {
 
     /// Webhooks are independent of pushes, which makes them late, repeated and lost.
     fn random_event(&mut self) {
-        match self.world.random.below(17) {
+        match self.world.random.below(18) {
             0 | 1 => self.push(Change::Good),
             2 | 3 => self.push(Change::Broken),
             4 | 5 => self.push(Change::Skipped),
@@ -329,6 +342,7 @@ impl Project {
             13 => self.connect(),
             14 if !self.is_token_revoked => self.deploy_by_hand(),
             15 if !self.is_token_revoked => self.is_token_revoked = true,
+            16 => self.failures_ahead += 1,
             _ => self.renew_token(),
         }
     }
@@ -343,6 +357,7 @@ impl Project {
             Some(HoldCause::FailedChecks) => self.waits_for_checks && commit.change != Change::Good,
             Some(HoldCause::Rollback) => was_fetched && self.is_rolled_back,
             Some(HoldCause::ForcePush) => was_fetched && self.head != self.last_fetched,
+            Some(HoldCause::FailedDeployment) => self.failed == Some(self.head),
             Some(_) => false,
         };
         assert!(is_true, "seed {}: {cause:?} for {commit:?}", self.seed);
@@ -376,6 +391,7 @@ fn failed_code_never_goes_live_and_the_status_explains_every_difference() {
 
     for cause in [
         HoldCause::FailedChecks,
+        HoldCause::FailedDeployment,
         HoldCause::Rollback,
         HoldCause::RefusedToken,
     ] {
@@ -462,4 +478,17 @@ fn renamed_repository_is_reported_once_its_old_address_fails() {
             .unwrap()
             .contains(" --wait-for-checks --pull-requests`")
     );
+}
+
+#[test]
+fn skipped_checks_do_not_ship_a_failed_parent_before_any_check_was_seen() {
+    let mut project = Project::new(4);
+    project.push(Change::Broken);
+    project.push(Change::Skipped);
+
+    project.waits_for_checks = true;
+    project.connect();
+    project.settle();
+
+    assert_eq!(project.cause(), Some(HoldCause::FailedChecks));
 }
