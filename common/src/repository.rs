@@ -183,10 +183,19 @@ pub struct ForgeResult {
     pub commit: Option<String>,
     /// Its checks.
     pub checks: Checks,
+    /// Its parent, if it has no checks and is not a merge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// True if a check of that parent has failed, or has not ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_parent_held: bool,
     /// Why the task failed.
     pub error: Option<FetchError>,
     /// The seconds for which the forge wants no further requests.
     pub retry_after: Option<u64>,
+    /// The repository's new URL, if it was renamed or transferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renamed_to: Option<String>,
 }
 
 /// The beginning of the names of the tokens that deploy repositories. Jobs and releases store them as their authors.

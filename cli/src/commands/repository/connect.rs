@@ -1,17 +1,17 @@
 //! `pm repository connect`: connects an application to a repository, and says what is left to do there.
 
-use std::path::PathBuf;
-
 use agent::random_text;
 use clap::{Args, ValueHint};
 use common::api::NoQuery;
 use common::api::repositories::{CONNECT, ConnectRepository, RepositoryView, VIEW};
+use common::forge::Forge;
 use common::id::ApplicationName;
+use common::repository::Keys;
 use common::secret::Secret;
 use serde::Serialize;
 
 use super::fetch;
-use super::keys::{self, GeneratedKeys};
+use super::keys::{self, KeyArguments};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
@@ -28,21 +28,17 @@ The cluster keeps the credentials, and never shows them. With a user and a token
 and reports the status of each commit to the forge.")]
 pub(crate) struct ConnectArguments {
     /// The application; it need not be deployed yet.
-    pub(super) application: ApplicationName,
+    application: ApplicationName,
     /// The repository's address.
     #[arg(value_hint = ValueHint::Url)]
-    pub(super) address: String,
-    /// The branch to deploy [default: the repository's main branch].
+    address: String,
+    /// The branch to deploy, or HEAD for the repository's main branch [default: as before, or HEAD].
     #[arg(long)]
     branch: Option<String>,
     #[command(flatten)]
     folder: FolderArguments,
-    /// The user whose token or password is asked for, for an https address.
-    #[arg(long, value_name = "NAME")]
-    pub(super) user: Option<String>,
-    /// A file with a private key without a passphrase, for ssh [default: a new key].
-    #[arg(long, value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
-    pub(super) key: Option<PathBuf>,
+    #[command(flatten)]
+    credentials: KeyArguments,
     /// Deploy each open pull request to a workspace of its own.
     #[arg(long)]
     pull_requests: bool,
@@ -76,23 +72,12 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     let name = &arguments.application;
     let action = format!("connect `{name}` to {}", arguments.address);
     let is_known = is_connected(connection, arguments).await?;
-    let keeps_keys = is_known && arguments.user.is_none() && arguments.key.is_none();
-    let generated = match keeps_keys {
-        true => None,
-        false => Some(keys::make(arguments, &action)?),
-    };
-    let (keys, public_key, is_new) = match generated {
-        Some(GeneratedKeys {
-            keys,
-            public_key,
-            is_new,
-        }) => (Some(keys), public_key, is_new),
-        None => (None, None, false),
-    };
-    let hook_secret = match is_known {
-        true => None,
-        false => Some(random_text()?),
-    };
+    let credentials = &arguments.credentials;
+    let generated = (!is_known || credentials.user.is_some() || credentials.key.is_some())
+        .then(|| keys::make(credentials, name, &arguments.address, &action))
+        .transpose()?
+        .unwrap_or_default();
+    let hook_secret = (!is_known).then(random_text).transpose()?;
     let request = ConnectRepository {
         workspace: connection.workspace.clone(),
         application: name.clone(),
@@ -101,22 +86,26 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
         has_previews: arguments.pull_requests,
         has_public_previews: arguments.public_previews,
         folder: arguments.folder.clone().into(),
-        keys,
+        keys: Some(generated.keys).filter(|keys| *keys != Keys::default()),
         hook_secret: hook_secret.clone().map(Secret::new),
         polls: arguments.poll,
         waits_for_checks: arguments.wait_for_checks,
     };
-    let view = connection.change(&CONNECT, (), &request, &action).await?;
-    let id = view.application;
+    let response = connection.change(&CONNECT, (), &request, &action).await?;
+    let id = response.view.application;
     let connected = ConnectOutput {
-        view,
+        view: response.view,
         hook_secret,
-        public_key,
+        public_key: generated.public_key,
     };
     connection.print(&connected, |connected| {
-        next_steps(&request, connected, is_new)
+        next_steps(&request, connected, generated.is_new)
     })?;
-    if is_new || connected.view.waits_for_checks {
+    if response.keeps_release {
+        let typed = with_workspace(name.as_str(), &connection.workspace);
+        connection.inform(&format!("A rollback or a manual deployment stays live until there is a new commit, or you run `pm repository fetch {typed}`."));
+    }
+    if generated.is_new || response.keeps_release || connected.view.waits_for_checks {
         return Ok(());
     }
     fetch(connection, id, name, arguments.detach).await
@@ -173,14 +162,21 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
             .iter()
             .map(|reason| format!("The cluster could not create the webhook itself: {reason}.\n")),
     );
+    let typed = with_workspace(name.as_str(), &request.workspace);
     if view.waits_for_checks {
-        let typed = with_workspace(name.as_str(), &request.workspace);
         text += &format!(
             "Each commit waits for its checks, also the first. `pm repository show {typed}` says how far it is.\n"
         );
+        let known = view.hook_forge.or_else(|| Forge::of_host(&view.url));
+        for forge in known.map_or_else(|| Forge::ALL.to_vec(), |forge| vec![forge]) {
+            let permissions = forge.permissions_for_checks();
+            text += &format!("To read checks at {forge}, a token needs {permissions}.\n");
+            if forge == Forge::GitHub {
+                text += "A fine-grained token cannot see the check runs of other apps, so commits do not wait for them.\n";
+            }
+        }
     }
-    if let Some(key) = public_key.as_ref().filter(|_| is_new) {
-        let typed = with_workspace(name.as_str(), &request.workspace);
+    if is_new && let Some(key) = public_key {
         text += &format!(
             "\nAdd this deploy key to the repository, so that the cluster can read it. Then run `pm repository fetch {typed}`:\n  {key}\n"
         );
