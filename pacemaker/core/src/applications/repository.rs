@@ -198,9 +198,7 @@ impl LogCommand for ConnectRepository {
 }
 
 impl LogCommand for RenewRepositoryKeys {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::HeldCommits)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::HeldCommits);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = "renewed the credentials of its repository";
@@ -220,9 +218,7 @@ impl LogCommand for RenewRepositoryKeys {
 }
 
 impl LogCommand for WantFetch {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Repositories)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Repositories);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
@@ -274,10 +270,6 @@ impl LogCommand for RecordFetch {
     fn needs(&self) -> Option<Feature> {
         let fields = self.error.as_ref().map(|_| Feature::FailureFields);
         fields.or(Some(Feature::Repositories))
-    }
-
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

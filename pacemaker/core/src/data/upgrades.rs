@@ -152,13 +152,7 @@ impl LogCommand for UpgradeServer {
 }
 
 impl LogCommand for RecordUpgrade {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::ServerUpgrades)
-    }
-
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
-    }
+    const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let upgrade = change.state.upgrade_of(self.server);

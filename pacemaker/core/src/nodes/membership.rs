@@ -124,9 +124,7 @@ pub struct RecordMemberRemoved {
 }
 
 impl LogCommand for RecordMemberRemoved {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::RemovedMembers)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::RemovedMembers);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(

@@ -23,9 +23,7 @@ use crate::transition::Transition;
 pub struct AddChannel(pub Subscription);
 
 impl LogCommand for AddChannel {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Notifications)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(audit_message("added", &self.0))
@@ -61,9 +59,7 @@ impl LogCommand for AddChannel {
 pub struct RemoveChannel(pub ChannelId);
 
 impl LogCommand for RemoveChannel {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Notifications)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         Some(audit_message(
@@ -91,9 +87,7 @@ fn audit_message(verb: &str, subscription: &Subscription) -> AuditMessage {
 pub struct SetMailServer(pub MailServer);
 
 impl LogCommand for SetMailServer {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Notifications)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(format!(
@@ -115,9 +109,7 @@ impl LogCommand for SetMailServer {
 pub struct SetHeartbeat(pub Option<Heartbeat>);
 
 impl LogCommand for SetHeartbeat {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Heartbeat)
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Heartbeat);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.0 {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Alert;
 use crate::limits::{INCIDENTS_MAX, OUTBOX_MAX};
-use crate::log_command::{AuditMessage, LogCommand};
+use crate::log_command::LogCommand;
 use crate::records::notifications::{Channel, Delivery, Incident};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -26,13 +26,7 @@ pub struct RecordIncidents {
 }
 
 impl LogCommand for RecordIncidents {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Notifications)
-    }
-
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         for cause in &self.over {
@@ -57,13 +51,7 @@ pub struct RecordDelivery {
 }
 
 impl LogCommand for RecordDelivery {
-    fn needs(&self) -> Option<Feature> {
-        Some(Feature::Notifications)
-    }
-
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
-    }
+    const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Some(channel) = change.state.notifications.channels.get_mut(&self.channel) {
