@@ -83,8 +83,8 @@ fn replaces(other: &Value, run: &Value) -> bool {
 }
 
 fn belongs_to(job: &Value, run: &Value) -> bool {
-    let suite = &job["check_suite"]["id"];
-    job["pipeline_id"] == run["id"] || (suite.is_u64() && *suite == run["check_suite_id"])
+    let suite = job.pointer("/check_suite/id").and_then(Value::as_u64);
+    job["pipeline_id"] == run["id"] || suite.is_some_and(|suite| run["check_suite_id"] == suite)
 }
 
 fn state(entry: &Value) -> &str {
@@ -157,7 +157,9 @@ mod tests {
     #[test]
     fn jobs_of_an_earlier_attempt_do_not_count() {
         let mut run = workflow(1, "success");
-        run["run_attempt"] = json!(2);
+        run.as_object_mut()
+            .unwrap()
+            .insert("run_attempt".into(), json!(2));
 
         assert_eq!(
             Checks::from_lists(&[run], vec![check_run(1, "cancelled")]),
@@ -174,7 +176,7 @@ mod tests {
             ("status", json!("skipped")),
         ] {
             let mut later = workflow(2, "success");
-            later[key] = value;
+            later.as_object_mut().unwrap().insert(key.into(), value);
 
             let checks = Checks::from_lists(&[later, workflow(1, "failure")], Vec::new());
 

@@ -68,10 +68,7 @@ impl Package {
         })
         .await?;
         check_mounted(&contents, &mounted, action)?;
-        let kept = manifest.checked.spec.keep.iter().map(ToString::to_string);
-        let local_data: Vec<_> = kept
-            .filter(|path| is_left_out(&contents, directory, Path::new(path)))
-            .collect();
+        let local_data = local_data_notices(&contents, directory, &manifest.checked.spec);
         let file = TemporaryFile::new().map_err(|error| {
             CommandError::file(format!("{action}: make a temporary file"), &error)
         })?;
@@ -87,9 +84,7 @@ impl Package {
 
         let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
         notices.extend(hidden);
-        notices.extend(local_data.iter().map(|path| {
-            format!("your local {path} is ignored and not uploaded; the application keeps its own")
-        }));
+        notices.extend(local_data);
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));
         notices.extend(
             git_ignored
@@ -213,9 +208,12 @@ fn list_project(
     Ok((contents, notice))
 }
 
-/// True if the project has a file at this path, but its package does not.
-fn is_left_out(contents: &Contents, directory: &Path, path: &Path) -> bool {
-    path.is_relative() && directory.join(path).is_file() && !contents.has(path)
+/// Notices about kept files that the project has, but its package does not.
+fn local_data_notices(contents: &Contents, directory: &Path, spec: &VersionSpec) -> Vec<String> {
+    let kept = spec.keep.iter().filter(|kept| !kept.is_in_image());
+    kept.filter(|kept| directory.join(kept.path()).is_file() && !contents.has(kept.path()))
+        .map(|kept| format!("your local {kept} is ignored, so it is not uploaded"))
+        .collect()
 }
 
 /// Refuses a package with which an image could not start.

@@ -273,7 +273,7 @@ async fn probe(name: &str, port: u16) -> reqwest::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncWriteExt;
+    use tokio::io::AsyncWriteExt as _;
 
     use super::*;
 
