@@ -30,9 +30,6 @@ pub enum Error {
         /// The cause.
         source: io::Error,
     },
-    /// The client for the other pacemakers could not be created.
-    #[error("could not create the client for the other pacemakers")]
-    Pacemakers(#[source] pacemaker_client::Error),
     /// The thread for the replicated log did not start.
     #[error("could not start the thread of the replicated log")]
     Thread(#[source] io::Error),

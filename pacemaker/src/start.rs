@@ -165,7 +165,7 @@ async fn start_with(
 ) -> Result<Running, Error> {
     // Canceled when the role ends, also if it fails.
     let stop = shutdown.child_token();
-    let nodes = node_requests(&config)?;
+    let nodes = node_requests(&config);
     let pacemakers = pacemakers(&config, proposer, nodes.connections.clone());
     let blobs = open_blobs(&config.data_dir, identity, &pacemakers, metrics).await?;
     let context = context(&config, replica);
@@ -349,13 +349,12 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(BackupSchedule(backups));
 }
 
-fn node_requests(config: &Config) -> Result<NodeRequests, Error> {
-    Ok(NodeRequests {
+fn node_requests(config: &Config) -> NodeRequests {
+    NodeRequests {
         connections: Connections::new(config.tls.as_ref())
-            .map_err(Error::Pacemakers)?
             .with_dialer(Dialer::for_role(&config.data_dir)),
         token: Secret::new(config.node_token.clone()),
-    })
+    }
 }
 
 /// Clients for the APIs of the other pacemakers.

@@ -181,12 +181,10 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 fn load_table(config: &Config, workers: usize, tally_sender: TallySender) -> (Tables, TableFile) {
     let file = TableFile::in_directory(&config.data_dir);
     let tables = Tables::new(workers, config.cluster.clone(), tally_sender).with_age(file.age());
-    let waker = config.client.waker(Dialer::for_role(&config.data_dir)).inspect_err(|error| {
-        tracing::error!(%error, "could not set up connections to hearts: sleeping instances cannot be woken");
-    });
+    let waker = config.client.waker(Dialer::for_role(&config.data_dir));
     tables.with_registry(|registry| {
         registry.set_api_proxy(config.api.clone());
-        registry.waker = waker.ok();
+        registry.waker = Some(waker);
     });
     if let Some(table) = file.load(&config.cluster) {
         tracing::info!(

@@ -38,6 +38,22 @@ fn command(dev: &DevProcess, words: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
+/// Restores get their data the same way, and used to start over forever if their client was busy for ten seconds.
+#[tokio::test]
+async fn command_that_is_slow_to_read_still_gets_all_its_input() -> Result<()> {
+    let dev = deployed("slow").await?;
+    let input = dev.directory().join("given");
+    fs::write(&input, vec![0_u8; 5_000_000])?;
+
+    let mut run = command(&dev, &["run", "slow", "--", "sh", "-c", "sleep 16; wc -c"])?;
+    let output = run.stdin(File::open(input)?).output();
+    let output = tokio::time::timeout(TIMEOUT, output).await??;
+
+    assert_eq!(output.stdout, b"5000000\n", "{output:?}");
+    dev.mark_passed();
+    Ok(())
+}
+
 #[tokio::test]
 async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
     let dev = deployed("pipe").await?;

@@ -9,11 +9,11 @@ use node::tls::{ExpectedPeer, Tls};
 use parking_lot::Mutex;
 
 use crate::error::Error;
-use crate::transport::{node_pool, plain_pool};
+use crate::transport::{build, node_settings, plain_pool};
 
-/// The number of nodes to keep connections for. Beyond it, all are dropped and opened again as needed. A pacemaker
+/// The number of pools to keep, two for each node. Beyond it, all are dropped and opened again as needed. A pacemaker
 /// talks to four others, and to the hearts whose logs users read.
-const NODES_MAX: usize = 64;
+const POOLS_MAX: usize = 128;
 
 /// Connections to other nodes. Each node must present its own certificate.
 ///
@@ -21,40 +21,33 @@ const NODES_MAX: usize = 64;
 /// opened again. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Connections {
-    mode: ConnectionMode,
+    tls: Option<Tls>,
+    pools: Arc<Mutex<Pools>>,
     dialer: Dialer,
 }
 
-#[derive(Clone, Debug)]
-enum ConnectionMode {
-    Plain(reqwest::Client),
-    Tls { tls: Tls, pools: Arc<Mutex<Pools>> },
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PoolPurpose {
+    Requests,
+    Commands,
 }
 
 #[derive(Debug, Default)]
 struct Pools {
     /// The generation of the identity that they present.
     generation: u64,
-    by_node: BTreeMap<NodeId, reqwest::Client>,
+    by_node: BTreeMap<(NodeId, PoolPurpose), reqwest::Client>,
 }
 
 impl Connections {
     /// Uses this identity, or no encryption without one. Does not connect yet.
-    ///
-    /// # Errors
-    /// If the HTTP client cannot be built.
-    pub fn new(tls: Option<&Tls>) -> Result<Self, Error> {
-        let mode = match tls {
-            Some(tls) => ConnectionMode::Tls {
-                tls: tls.clone(),
-                pools: Arc::default(),
-            },
-            None => ConnectionMode::Plain(plain_pool()?),
-        };
-        Ok(Self {
-            mode,
+    #[must_use]
+    pub fn new(tls: Option<&Tls>) -> Self {
+        Self {
+            tls: tls.cloned(),
+            pools: Arc::default(),
             dialer: Dialer::default(),
-        })
+        }
     }
 
     /// Reaches instances through the tunnels and own networks that this dialer knows.
@@ -80,10 +73,7 @@ impl Connections {
     /// True if both ends present certificates, so that no token is needed.
     #[must_use]
     pub fn is_tls(&self) -> bool {
-        match &self.mode {
-            ConnectionMode::Tls { .. } => true,
-            ConnectionMode::Plain(_) => false,
-        }
+        self.tls.is_some()
     }
 
     /// A client for this node. The caller sets the timeouts of its requests.
@@ -91,21 +81,34 @@ impl Connections {
     /// # Errors
     /// If the HTTP client cannot be built.
     pub fn to(&self, node: NodeId) -> Result<reqwest::Client, Error> {
-        let (tls, pools) = match &self.mode {
-            ConnectionMode::Plain(client) => return Ok(client.clone()),
-            ConnectionMode::Tls { tls, pools } => (tls, pools),
-        };
-        let mut pools = pools.lock();
-        let generation = tls.generation();
-        if pools.generation != generation || pools.by_node.len() >= NODES_MAX {
+        self.pool(node, PoolPurpose::Requests)
+    }
+
+    /// A client for commands on this node, which may leave their input unread for any time. The kernel's timeout would
+    /// take that for a dead machine, so it is off, and the caller must give up when the node is lost.
+    ///
+    /// # Errors
+    /// If the HTTP client cannot be built.
+    pub fn for_commands(&self, node: NodeId) -> Result<reqwest::Client, Error> {
+        self.pool(node, PoolPurpose::Commands)
+    }
+
+    fn pool(&self, node: NodeId, purpose: PoolPurpose) -> Result<reqwest::Client, Error> {
+        let mut pools = self.pools.lock();
+        let generation = self.tls.as_ref().map_or(0, Tls::generation);
+        if pools.generation != generation || pools.by_node.len() >= POOLS_MAX {
             pools.by_node.clear();
             pools.generation = generation;
         }
-        if let Some(client) = pools.by_node.get(&node) {
+        if let Some(client) = pools.by_node.get(&(node, purpose)) {
             return Ok(client.clone());
         }
-        let client = node_pool(tls, ExpectedPeer::Node(node))?;
-        pools.by_node.insert(node, client.clone());
+        let settings = node_settings(self.tls.as_ref(), ExpectedPeer::Node(node));
+        let client = build(match purpose {
+            PoolPurpose::Requests => settings,
+            PoolPurpose::Commands => settings.tcp_user_timeout(None),
+        })?;
+        pools.by_node.insert((node, purpose), client.clone());
         Ok(client)
     }
 }

@@ -106,10 +106,8 @@ impl Client {
     }
 
     /// Wakes instances with this client's credentials.
-    ///
-    /// # Errors
-    /// If the HTTP client cannot be built.
-    pub fn waker(&self, dialer: Dialer) -> Result<Waker, Error> {
+    #[must_use]
+    pub fn waker(&self, dialer: Dialer) -> Waker {
         self.transport.waker(dialer)
     }
 

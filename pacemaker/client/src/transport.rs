@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::transport::http::Http;
 
-pub(crate) use crate::transport::http::{anonymous_pool, node_pool, plain_pool};
+pub(crate) use crate::transport::http::{anonymous_pool, build, node_settings, plain_pool};
 use crate::transport::route::{Candidate, Route};
 
 /// The timeout of an answer if the request can go to another pacemaker, or if its caller repeats it.
@@ -119,11 +119,11 @@ impl Transport {
         })
     }
 
-    pub(crate) fn waker(&self, dialer: node::dialer::Dialer) -> Result<crate::Waker, Error> {
-        Ok(crate::Waker {
-            connections: crate::Connections::new(self.http.tls())?.with_dialer(dialer),
+    pub(crate) fn waker(&self, dialer: node::dialer::Dialer) -> crate::Waker {
+        crate::Waker {
+            connections: crate::Connections::new(self.http.tls()).with_dialer(dialer),
             authorization: self.authorization.clone(),
-        })
+        }
     }
 
     pub(crate) fn set_endpoints(&self, endpoints: &[String]) {

@@ -162,7 +162,7 @@ mod tests {
                 .unwrap();
         });
         let token = Secret::new("token".to_owned());
-        let waker = Waker::new(Connections::new(None).unwrap(), &token);
+        let waker = Waker::new(Connections::new(None), &token);
         waker.wake(InstanceId(1), address, &sleep).await
     }
 

@@ -95,7 +95,7 @@ async fn run(
     let input = stream::iter(first.map(Ok)).chain(chunks);
     let input = reqwest::Body::wrap_stream(input);
     match api.one_offs.start(node, input).await {
-        Ok(answer) => Ok(Body::from_stream(answer.bytes_stream()).into_response()),
+        Ok(output) => Ok(Body::from_stream(output).into_response()),
         Err(error) => {
             // The command never started. If that cannot be recorded, its node reports it a little later.
             let abort = Command::AbortJob(AbortJob { job });

@@ -1,14 +1,19 @@
 //! One-off commands: the pacemaker prepares an instance, and the heart of a node runs it and streams its output.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use common::api::runs::{HEART_RUN, HeartRun};
 use common::assignment::AssignedInstance;
 use common::credentials::references;
 use common::frames::{FrameKind, frame};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName, NodeId, VersionNumber};
+use common::node::NodeState;
 use common::public_url::RouterPorts;
 use common::secret::Secret;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
 use host::error_chain;
 use http::StatusCode;
 use node::tls::Tls;
@@ -17,6 +22,7 @@ use pacemaker_core::State;
 use pacemaker_core::command::Rejection;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_raft::Replica;
+use tokio::time::timeout;
 
 use crate::auth::sealing::{OpenError, Sealer};
 
@@ -25,6 +31,11 @@ const FIRST_ONE_OFF: u64 = 1 << 48;
 /// The name under which a command is sealed: its arguments may contain secrets.
 pub(crate) const SEALED_COMMAND: &str = "PM_COMMAND";
 const NO_RESPONSE: &str = "does not answer; `pm node list` shows its state";
+/// A command is given up when its node has been down for this long. A busy node may miss a few reports, and recover.
+const DOWN_LIMIT: Duration = Duration::from_secs(8);
+
+/// The frames that a command sends. They end early if its node is lost.
+pub(crate) type CommandOutput = BoxStream<'static, reqwest::Result<Bytes>>;
 
 /// What running a command needs; clones share their state.
 #[derive(Clone, Debug)]
@@ -139,11 +150,11 @@ impl OneOffs {
         &self,
         node: NodeId,
         input: reqwest::Body,
-    ) -> Result<reqwest::Response, OneOffError> {
+    ) -> Result<CommandOutput, OneOffError> {
         let (name, base) = self.address(node);
         let failed = |reason: String| OneOffError::Node { node, name, reason };
         let url = format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path);
-        let client = match self.nodes.to(node) {
+        let client = match self.nodes.for_commands(node) {
             Ok(client) => client,
             Err(error) => {
                 return Err(failed(format!(
@@ -156,7 +167,12 @@ impl OneOffs {
         if !self.nodes.is_tls() {
             request = request.bearer_auth(self.node_token.reveal());
         }
-        let answer = match request.send().await {
+        let mut lost = Box::pin(wait_until_lost(Arc::clone(&self.replica), node));
+        let sent = tokio::select! {
+            sent = request.send() => sent,
+            () = &mut lost => return Err(self.no_response(node)),
+        };
+        let answer = match sent {
             Ok(answer) => answer,
             Err(error) => {
                 tracing::debug!(node = node.0, error = %error_chain(&error), "could not reach a heart");
@@ -164,7 +180,9 @@ impl OneOffs {
             }
         };
         let reason = match answer.status() {
-            status if status.is_success() => return Ok(answer),
+            status if status.is_success() => {
+                return Ok(answer.bytes_stream().take_until(lost).boxed());
+            }
             StatusCode::NOT_FOUND => {
                 "refused: its pm is too old to run commands, so upgrade it".to_owned()
             }
@@ -195,4 +213,20 @@ impl OneOffs {
 /// The first frame, which tells a heart what to run.
 pub(crate) fn start_frame(run: &HeartRun) -> Result<Vec<u8>, OneOffError> {
     Ok(frame(FrameKind::Begin, &serde_json::to_vec(run)?))
+}
+
+/// Returns when a node has been down or removed for [`DOWN_LIMIT`] without interruption.
+async fn wait_until_lost(replica: Arc<Replica>, id: NodeId) {
+    let is_down = |state: &State| {
+        state
+            .node(id)
+            .is_none_or(|node| matches!(node.state, NodeState::Down | NodeState::Stopped))
+    };
+    loop {
+        replica.wait_for(|state| is_down(state).then_some(())).await;
+        let recovery = replica.wait_for(|state| (!is_down(state)).then_some(()));
+        if timeout(DOWN_LIMIT, recovery).await.is_err() {
+            return;
+        }
+    }
 }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,7 +24,7 @@ use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::one_off::{OneOffError, OneOffs, start_frame};
+use super::one_off::{CommandOutput, OneOffError, OneOffs, start_frame};
 use crate::auth::random::random_key;
 
 /// How much of the end of a task's output is kept.
@@ -63,7 +62,7 @@ pub(crate) struct TaskResult {
 
 /// A running task, which is stopped when this is dropped.
 pub(crate) struct RunningTask {
-    chunks: Pin<Box<dyn Stream<Item = reqwest::Result<Bytes>> + Send>>,
+    chunks: CommandOutput,
     frames: Frames,
     _cancel_guard: DropGuard,
 }
@@ -240,9 +239,9 @@ fn take<T>(shared: &Mutex<Option<T>>) -> Option<T> {
 }
 
 impl RunningTask {
-    fn new(answer: reqwest::Response, cancel_guard: DropGuard) -> Self {
+    fn new(chunks: CommandOutput, cancel_guard: DropGuard) -> Self {
         Self {
-            chunks: Box::pin(answer.bytes_stream()),
+            chunks,
             frames: Frames::default(),
             _cancel_guard: cancel_guard,
         }

@@ -24,6 +24,8 @@ const ONLY_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const NODE_TCP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval of keepalive probes on an idle connection.
 const NODE_KEEPALIVE: Duration = Duration::from_secs(2);
+/// The unanswered probes that close an idle connection. They take as long as [`NODE_TCP_TIMEOUT`].
+const NODE_KEEPALIVE_RETRIES: u32 = 4;
 /// Users may be farther away.
 const USER_TCP_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -119,18 +121,23 @@ fn user_settings(endpoints: &[String]) -> ClientBuilder {
 }
 
 /// A pool between nodes that presents a certificate.
-pub(crate) fn node_pool(tls: &Tls, expected: ExpectedPeer) -> Result<reqwest::Client, Error> {
-    let config = ClientConfig::clone(&tls.client_config(expected));
-    let builder = settings(NODE_TCP_TIMEOUT)
+fn node_pool(tls: &Tls, expected: ExpectedPeer) -> Result<reqwest::Client, Error> {
+    build(node_settings(Some(tls), expected))
+}
+
+/// The settings between nodes, which present a certificate if they have an identity.
+pub(crate) fn node_settings(tls: Option<&Tls>, expected: ExpectedPeer) -> ClientBuilder {
+    let config = tls.map(|tls| ClientConfig::clone(&tls.client_config(expected)));
+    settings(NODE_TCP_TIMEOUT)
         .tcp_keepalive(NODE_KEEPALIVE)
         .tcp_keepalive_interval(NODE_KEEPALIVE)
-        .tls_backend_preconfigured(config);
-    build(builder)
+        .tcp_keepalive_retries(NODE_KEEPALIVE_RETRIES)
+        .tls_backend_preconfigured(config.unwrap_or_else(tls::no_trust_config))
 }
 
 /// A pool between nodes without certificates.
 pub(crate) fn plain_pool() -> Result<reqwest::Client, Error> {
-    build(settings(NODE_TCP_TIMEOUT).tls_backend_preconfigured(tls::no_trust_config()))
+    build(node_settings(None, ExpectedPeer::Pacemaker))
 }
 
 fn settings(tcp_timeout: Duration) -> ClientBuilder {
@@ -144,7 +151,7 @@ fn settings(tcp_timeout: Duration) -> ClientBuilder {
         .tcp_nodelay(true)
 }
 
-fn build(builder: ClientBuilder) -> Result<reqwest::Client, Error> {
+pub(crate) fn build(builder: ClientBuilder) -> Result<reqwest::Client, Error> {
     builder
         .build()
         .map_err(|error| configuration("the HTTP client", error))

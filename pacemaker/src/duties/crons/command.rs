@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_core::crons::CronCall;
 use pacemaker_core::records::crons::CronResult;
-use reqwest::{Body, Response};
+use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +25,7 @@ use super::attempt::{
     Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict,
 };
 use crate::crash_point::CrashPoint;
-use crate::nodes::one_off::{OneOffError, start_frame};
+use crate::nodes::one_off::{CommandOutput, OneOffError, start_frame};
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 
 /// The start of a command, on whichever node accepts it first.
@@ -121,7 +121,7 @@ impl Caller {
         run: &HeartRun,
         limit: Duration,
         start: &mut CommandStart,
-    ) -> Result<Response, StartFailure> {
+    ) -> Result<CommandOutput, StartFailure> {
         let first = [
             start_frame(run).map_err(StartFailure::Node)?,
             frame(FrameKind::InputEnd, &[]),
@@ -178,9 +178,8 @@ fn until(finished: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> +
 }
 
 /// Logs a command's output, and returns how the command ended.
-async fn follow(answer: Response, log: &mut LogWriter) -> Verdict {
+async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
     let mut frames = Frames::default();
-    let mut chunks = answer.bytes_stream();
     let mut length: u64 = 0;
     while let Some(Ok(chunk)) = chunks.next().await {
         frames.push(&chunk);

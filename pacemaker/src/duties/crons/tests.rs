@@ -69,7 +69,7 @@ fn caller(logs: &std::path::Path) -> Caller {
         one_offs: OneOffs {
             replica: Arc::default(),
             sealer: Arc::new(Sealer::new("a key")),
-            nodes: Connections::new(None).unwrap(),
+            nodes: Connections::new(None),
             node_token: Secret::new("a token".to_owned()),
             routers: common::public_url::RouterPorts::plain(80),
             tls: None,

@@ -159,11 +159,7 @@ pub(super) fn group(addresses: &[SocketAddr]) -> Pacemakers {
         voters: vec![voters],
         members,
     };
-    Pacemakers::new(
-        move || group.clone(),
-        Connections::new(None).unwrap(),
-        "token",
-    )
+    Pacemakers::new(move || group.clone(), Connections::new(None), "token")
 }
 
 /// A listener that accepts connections but never answers.

@@ -422,7 +422,7 @@ impl Sender {
     fn with_certificate(caller: Caller, tls: &Tls) -> Self {
         Self {
             caller,
-            client: Connections::new(Some(tls)).unwrap().to(NodeId(1)).unwrap(),
+            client: Connections::new(Some(tls)).to(NodeId(1)).unwrap(),
             token: None,
         }
     }
