@@ -185,6 +185,23 @@ services:
 }
 
 #[tokio::test]
+async fn deploying_a_stopped_application_reports_no_server_error() -> Result<()> {
+    let (dev, source) = (DevProcess::start().await?, tempfile::tempdir()?);
+    let path = source.path().display().to_string();
+    let deploy = ["deploy", &path, "--name", "wiki"];
+    fs::write(source.path().join("index.html"), "first")?;
+    dev.pm(&deploy).await?.success()?;
+    dev.pm(&["stop", "wiki"]).await?.success()?;
+    fs::write(source.path().join("index.html"), "second")?;
+
+    let output = dev.pm(&deploy).await?.success()?.stderr;
+
+    assert!(!output.contains("responds with"), "{output}");
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
 async fn ignored_database_is_not_mistaken_for_an_uploaded_one() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut site = TestApp::site("wiki", "a page")?;

@@ -55,8 +55,11 @@ enum Landing {
 /// Returns warnings about broken pages and files; none if this machine cannot reach a router.
 pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<PlanItem> {
     let (view, routers) = api.replica.read(|state| {
+        // The routers respond with 503 for a stopped application, which is no fault.
+        let application = state.applications().get(&due.application);
+        let running = application.filter(|application| application.stopped.is_none());
         (
-            state.job_view(job, api.routers),
+            running.and_then(|_| state.job_view(job, api.routers)),
             state.router_node_addresses(),
         )
     });
