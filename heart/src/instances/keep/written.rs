@@ -313,14 +313,17 @@ fn is_generated(file: &Path) -> bool {
     {
         true
     } else if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENTS) {
-        let owner = strip_sidecar_suffix(file);
-        let is_database = SQLITE_EXTENSIONS
-            .iter()
-            .any(|one| owner.to_string_lossy().ends_with(one));
-        is_code || !(is_database || is_below(&["data", "files", "upload", "uploads"]))
+        is_code || !(is_database(file) || is_below(&["data", "files", "upload", "uploads"]))
     } else {
         is_code && !is_below(&DATA_DIRECTORIES)
     }
+}
+
+/// True for the name of a SQLite database, or of its journal.
+fn is_database(file: &Path) -> bool {
+    let owner = strip_sidecar_suffix(file);
+    let mut extensions = SQLITE_EXTENSIONS.iter();
+    extensions.any(|extension| owner.to_string_lossy().ends_with(extension))
 }
 
 pub(super) fn is_one_of(name: Option<&OsStr>, names: &[&str]) -> bool {
@@ -348,24 +351,37 @@ pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
     }
 }
 
-/// The outermost directory of a file that has no code, or else the file itself. `checked` remembers the directories.
+/// The outermost directory of a file that has no code, or else the file itself. `checked` remembers the result for
+/// each directory, separately for its own files and for those further down.
 fn path_to_keep(
     directory: &WorkDirectory,
     file: &Path,
-    checked: &mut BTreeMap<PathBuf, bool>,
+    checked: &mut BTreeMap<(PathBuf, bool), bool>,
 ) -> PathBuf {
-    let is_named = |path: &Path| is_one_of(path.file_name(), &DATA_DIRECTORIES);
     let parents = file.ancestors().skip(1).filter(|path| {
-        let is_shipped_code = |entry: &Path| is_code(entry) && !is_new(directory, entry);
-        let check = || {
-            let tree = directory.tree_or_code();
-            is_named(path) && !has_file(&tree, path, CODE_DEPTH_MAX, &is_shipped_code)
-                || has_only_data(directory, path)
-        };
-        (is_named(path) || file.parent() == Some(path) || is_new(directory, path))
-            && *checked.entry(path.into()).or_insert_with(check)
+        let is_parent = file.parent() == Some(path);
+        *checked.entry((path.into(), is_parent)).or_insert_with(|| {
+            is_meant_for_data(directory, path)
+                || (is_parent || is_new(directory, path)) && has_only_data(directory, path)
+        })
     });
     parents.last().unwrap_or(file).to_owned()
+}
+
+/// True for a directory that has a name such as `uploads` and ships without code, or that ships with only a database.
+fn is_meant_for_data(directory: &WorkDirectory, path: &Path) -> bool {
+    let tree = directory.tree_or_code();
+    let ships = |matches: fn(&Path) -> bool| {
+        let is_shipped = |file: &Path| matches(file) && !is_new(directory, file);
+        has_file(&tree, path, CODE_DEPTH_MAX, &is_shipped)
+    };
+    if is_one_of(path.file_name(), &DATA_DIRECTORIES) {
+        return !ships(is_code);
+    }
+    path.file_name().is_some()
+        && has_file(&tree, path, 0, &is_database)
+        && !ships(|file| !is_database(file))
+        && !has_file(&directory.written(), path, CODE_DEPTH_MAX, &is_code)
 }
 
 /// True for a directory in which the release has at most placeholders, and to which no code was written.
@@ -410,6 +426,22 @@ mod tests {
         for path in ["geocache", ".data"] {
             assert!(!is_disposable(&directory, Path::new(path)), "{path}");
         }
+    }
+
+    #[test]
+    fn uploads_below_a_shipped_database_are_kept_with_its_whole_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = WorkDirectory::at(root.path().to_owned());
+        for file in ["library/books.db", "app/books.db", "app/index.html"] {
+            let path = directory.tree().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "").unwrap();
+        }
+
+        let advice = |file| path_to_keep(&directory, Path::new(file), &mut BTreeMap::new());
+
+        assert_eq!(advice("library/author/a.epub"), Path::new("library"));
+        assert_eq!(advice("app/author/a.epub"), Path::new("app/author"));
     }
 
     #[test]
