@@ -162,7 +162,6 @@ const FOLDERS_WITH_CYCLES: &[&str] = &[
     "cli/service-tools/src/directory",
     "cli/service-tools/src/dump",
     "cli/src/commands/deploy",
-    "cli/src/commands/repository",
     "common/node/src/tls",
     "common/src/api",
     "common/src/application",
