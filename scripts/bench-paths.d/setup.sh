@@ -1,4 +1,4 @@
-# The machines, applications and baseline servers of `scripts/bench-paths`, in a temporary directory.
+# The machines, applications and baseline servers of `bench-paths` and `bench-proxies`, in a temporary directory.
 # `front` has all roles and runs the clients; `back` is a heart. Each is also the variable with its address.
 front=10.65.0.1 back=10.65.0.2
 router=http://$front:4253 https_port=4254
@@ -20,7 +20,7 @@ export XDG_CONFIG_HOME=$directory/config LC_ALL=C
 # Unlike `ip netns exec`, nsenter leaves /sys/fs/cgroup visible.
 on() { nsenter --net="/run/netns/$namespace-$1" "${@:2}"; }
 pm() { on front "$program" "$@"; }
-fail() { echo "bench-paths: $1" >&2; tail -n 20 output >&2; exit 1; }
+fail() { echo "${0##*/}: $1" >&2; tail -n 20 output >&2; exit 1; }
 quietly() { "$@" >output 2>&1 </dev/null || fail "\`$*\` failed"; }
 
 wait_for() { # command…
@@ -29,6 +29,10 @@ wait_for() { # command…
         [ $SECONDS -lt $deadline ] || fail "\`$*\` still fails after 30 seconds"
         sleep 0.2
     done
+}
+
+wait_for_page() { # url host
+    wait_for on front curl --fail --insecure --noproxy '*' --max-time 5 -H "Host: $2" -o /dev/null "$1"
 }
 
 finish() {
@@ -96,13 +100,15 @@ start_nginx() { # machine listen server-directives [http-directives]
     quietly on "$1" nginx -p "$PWD" -e nginx.log -c nginx.conf
 }
 
-start_proxy() { # listen backend [server-directives]
+start_proxy() { # listen backend [server-directives] [location-directives]
     start_nginx front "$1" "$access_log ${3:-}
-        location / { proxy_pass ${scheme:-http}://backend; proxy_http_version 1.1; proxy_set_header Connection ''; }" \
+        location / { proxy_pass ${scheme:-http}://backend; proxy_http_version 1.1; proxy_set_header Connection '';
+            ${4:-} }" \
         "upstream backend { server $2; keepalive 64; keepalive_requests 1000000000; }"
 }
 
 make_certificate() {
+    [ ! -f cert.pem ] || return 0
     quietly openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem \
         -subj /CN=localhost -addext subjectAltName=DNS:localhost,DNS:web.secure.default.localhost \
         -addext basicConstraints=CA:FALSE
@@ -125,17 +131,24 @@ start_postgres() { # machine
     install -d -o postgres "postgres-$1"
     quietly as_postgres "$1" initdb --no-sync
     echo "host all all $front/32 trust" >>"postgres-$1/pg_hba.conf"
-    quietly as_postgres "$1" pg_ctl start --log "postgres-$1/log" --options "-h ${!1} -k ''"
+    make_certificate
+    install -o postgres -m 600 cert.pem "postgres-$1/server.crt"
+    install -o postgres -m 600 key.pem "postgres-$1/server.key"
+    quietly as_postgres "$1" pg_ctl start --log "postgres-$1/log" --options "-h ${!1} -k '' -c ssl=on"
     quietly pgbench_plain "$1" --initialize
 }
 
-pgbench_plain() { # machine [flags…]
-    on front "$postgres/pgbench" "${@:2}" "postgres://postgres@${!1}/postgres"
+# PostgreSQL's own TLS is off, unless the caller sets `sslmode`. The caller may also add commands `before` and `after`.
+pgbench_script() { # flags…
+    echo "${before:-} PGSSLMODE=${sslmode:-disable} $postgres/pgbench $* \"\$DATABASE_URL\" ${after:-}"
 }
 
-# Without PostgreSQL's own TLS, which the baseline does not have either.
+pgbench_plain() { # machine [flags…]
+    DATABASE_URL=postgres://postgres@${!1}/postgres on front sh -c "$(pgbench_script "${@:2}")"
+}
+
 pgbench_in() { # application [flags…]
-    pm run "$1" -- sh -c "PGSSLMODE=disable $postgres/pgbench ${*:2} \"\$DATABASE_URL\""
+    pm run "$1" -- sh -c "$(pgbench_script "${@:2}")"
 }
 
 deploy_responder() { # application machine [key-of-the-type] [key-of-the-manifest]
@@ -158,14 +171,20 @@ TEXT
     quietly pm deploy "./$1"
 }
 
-# Runs a page with one query twice: as an application, and by hand.
-deploy_django() { # machine port-of-the-one-by-hand
+install_django() {
+    [ ! -d django ] || return 0
     quietly python3 -m pip install --target django 'django<6' gunicorn
     cp "$files/page.py" django
     echo 'exec /usr/bin/python3 -m gunicorn --bind ":$PORT" --workers 2 page' >django/start
     (cd django && /usr/bin/python3 page.py)
-    deploy_responder django "$1"
-    (cd django && PORT=$2 on "$1" sh start >../gunicorn.log 2>&1 &)
+}
+
+# Runs a page with one query twice: as the application `django-MACHINE`, and by hand.
+deploy_django() { # machine port-of-the-one-by-hand
+    install_django
+    cp -a django "django-$1"
+    deploy_responder "django-$1" "$1"
+    (cd "django-$1" && HOME=$PWD PORT=$2 on "$1" sh start >"../gunicorn-$1.log" 2>&1 &)
 }
 
 # The application, and with it pgbench, always runs on `front`.
