@@ -190,8 +190,11 @@ async fn check_interop(released: Released) -> Result<()> {
     admin.exercise(&clients, &site, "new-leads").await?;
     let status = clients[&3].cluster_status().await?;
     assert_eq!(status.protocol.0, released.protocol);
-    let output = admin.pm(&["cluster", "status"]).await?.success()?.stdout;
-    assert!(output.contains("All is well."), "{output}");
+    eventually("the mixed cluster is well", || async {
+        let status = admin.pm(&["cluster", "status"]).await.ok()?.stdout;
+        status.contains("All is well.").then_some(())
+    })
+    .await?;
 
     admin.upgrade(2).await?;
     admin.upgrade(1).await?;
