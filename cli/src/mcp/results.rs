@@ -1,4 +1,4 @@
-//! What an agent sees of a command's output: masked, short enough for its context, and always complete JSON.
+//! A command's output for an agent: masked, short enough for its context, and always complete JSON.
 
 use std::collections::BTreeSet;
 

@@ -7,12 +7,12 @@ use crate::time::Span;
 
 /// The longest wait for a commit's first check. CI systems announce theirs within seconds.
 const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
-/// How long a check may take before it counts as failed: longer than most CI systems allow a job.
+/// The time after which a running check counts as failed. It is longer than most CI systems allow a job.
 const CHECK_TIMEOUT: Span = Span::seconds(2 * 3_600);
 /// The checks that a message names.
 const NAMED_MAX: usize = 5;
 
-/// What happens to a commit. Texts list the names of checks.
+/// The decision about a commit. Texts list the names of checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// It is deployed, once.

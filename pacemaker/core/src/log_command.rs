@@ -23,7 +23,7 @@ pub(crate) trait LogCommand {
         Self::NEEDS
     }
 
-    /// What it is about to do, in words and without secrets. Every command that users request must implement this.
+    /// Describes the command for the audit log, without secrets. Required if users request the command.
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }

@@ -63,7 +63,7 @@ pub struct Watch {
     pub head: Option<Head>,
     /// Since when and why the looks fail.
     pub failing: Option<(Timestamp, String)>,
-    /// What the looks have learned about the repository.
+    /// The facts that earlier looks have found.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub findings: LookFindings,
     /// The commit that the branch last deployed.

@@ -40,7 +40,7 @@ pub struct RecordLook {
     pub forge: Option<Forge>,
     /// The newest commit and the verdict of its checks, or why they could not be read.
     pub outcome: Result<(String, Verdict), String>,
-    /// What is known about the repository after the look. Older leaders send none, and judge only the checks.
+    /// The facts about the repository after the look. Older leaders send none, and judge only the checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<LookFindings>,
 }
@@ -50,7 +50,7 @@ pub struct RecordLook {
 pub struct FinishedLook {
     /// The last log index before the look.
     pub began: Generation,
-    /// What the forge has said.
+    /// The forge's response.
     pub result: ForgeResult,
     /// As in [`Candidate`].
     pub least_wait: Span,
@@ -228,7 +228,7 @@ impl Watch {
         self.polls || self.waits_for_checks
     }
 
-    /// What the next look asks the forge.
+    /// The next request to the forge.
     #[must_use]
     pub fn action(&self) -> ForgeAction {
         if !self.waits_for_checks {
