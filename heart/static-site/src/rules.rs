@@ -6,6 +6,7 @@
 //! /*          /index.html   200          Cache-Control: max-age=31536000, immutable
 //! ```
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use common::rules::redirect::Redirect;
@@ -105,11 +106,12 @@ impl Rules {
             .iter()
             .filter(|(path, _)| path.find(names).is_some());
         let mut required = blocks.filter_map(|(_, block)| block.logins.as_ref());
-        required.all(|logins| {
-            logins
-                .iter()
-                .any(|login| Some(login.as_str()) == credentials)
-        })
+        let is_given = |login: &String| {
+            credentials.is_some_and(|given| {
+                verify_slices_are_equal(given.as_bytes(), login.as_bytes()).is_ok()
+            })
+        };
+        required.all(|logins| logins.iter().any(is_given))
     }
 
     /// The redirect for a path. `has_file` says whether there is a file at this path.
@@ -384,5 +386,8 @@ mod tests {
             authorizes("out", "") && !authorizes("in/a", "") && !authorizes("in/a", "Basic eA==")
         );
         assert!(authorizes("in/a", "Basic bWU6c2VjcmV0"));
+        for wrong in ["", "bWU6c2Vj", "bWU6c2VjcmV1", "bWU6c2VjcmV0eA=="] {
+            assert!(!authorizes("in/a", &format!("Basic {wrong}")), "{wrong}");
+        }
     }
 }
