@@ -126,6 +126,8 @@ fn has_framing(response: &Response<ResponseBody>) -> bool {
     headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING)
 }
 
+/// Sends the records and the upload. Dropping `sink` then ends the stream, which a PHP process waits for before it
+/// takes its next request. PHP does not take that for a disconnected client: only a failed write tells it so.
 async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload) {
     while upload.0.is_some() {
         if sink.write_all(&records).await.is_err() {
@@ -141,10 +143,7 @@ async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload
         }
     }
     write(&mut records, RecordKind::Body, &[]);
-    if sink.write_all(&records).await.is_ok() {
-        // Closing this side could make the program believe that the client has disconnected.
-        sink.forget();
-    }
+    sink.write_all(&records).await.ok();
 }
 
 /// The next piece of a response. Error messages go to the instance's log.
@@ -196,7 +195,41 @@ fn parse_head(text: &[u8]) -> io::Result<Response<ResponseBody>> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::UnixListener;
+    use tokio::task::LocalSet;
+
     use super::*;
+
+    #[tokio::test]
+    async fn request_of_any_size_arrives_once_and_ends_before_the_response() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("php.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        // The larger request does not fit into the socket's buffer.
+        for size in [1, 4 << 20] {
+            let parameters = [("A".to_owned(), vec![b'x'; size])];
+            let mut expected = request(&parameters);
+            write(&mut expected, RecordKind::Body, &[]);
+            let program = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut received = Vec::new();
+                stream.read_to_end(&mut received).await.unwrap();
+                received
+            };
+            let method = Method::GET;
+
+            let client = exchange(&socket, &parameters, Upload(None), &method);
+            let both = futures_util::future::join(program, client);
+            let both = tokio::time::timeout(Duration::from_secs(30), both);
+            let (received, response) = LocalSet::new().run_until(both).await.unwrap();
+
+            assert_eq!(received, expected);
+            assert_eq!(response.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        }
+    }
 
     #[test]
     fn response_headers_end_at_an_empty_line() {

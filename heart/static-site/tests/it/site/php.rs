@@ -180,6 +180,22 @@ async fn responses_are_streamed() {
 }
 
 #[tokio::test]
+async fn script_that_continues_after_its_response_does_not_delay_the_next_page() {
+    let site = site().await;
+    let script = "<?php echo 'early'; fastcgi_finish_request();
+        while (!file_exists('go')) { usleep(1000); clearstatcache(); }";
+    fs::write(site.root().join("public/early.php"), script).unwrap();
+
+    let early = site.get("/early.php").await.text().await.unwrap();
+    let next = tokio::time::timeout(TIMEOUT, site.get("/a.php/x")).await;
+    fs::write(site.root().join("public/go"), "").unwrap();
+
+    assert_eq!(early, "early");
+    assert_eq!(next.unwrap().status(), StatusCode::OK);
+    end(site).await;
+}
+
+#[tokio::test]
 async fn php_fpm_startup_failure_is_reported_immediately() {
     let project = tempfile::tempdir().unwrap();
     let site = static_site::Site {
