@@ -12,6 +12,7 @@ use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
+use rustix::net::{self, AddressFamily, SendFlags, SocketAddrUnix, SocketFlags, SocketType};
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -80,9 +81,7 @@ pub(super) async fn exchange(
     upload: Upload,
     method: &Method,
 ) -> io::Result<Response<ResponseBody>> {
-    let (source, sink) = UnixStream::connect(socket).await?.into_split();
-    tokio::task::spawn_local(send(sink, request(parameters), upload));
-    let mut source = BufReader::new(source);
+    let mut source = BufReader::new(begin(socket, request(parameters), upload)?);
     let mut start = Vec::new();
     let length = loop {
         if let Some(length) = head_length(&start) {
@@ -126,24 +125,37 @@ fn has_framing(response: &Response<ResponseBody>) -> bool {
     headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING)
 }
 
+/// Connects, and sends what fits without waiting. A task sends the rest, if there is any.
+///
+/// A Unix socket connects immediately. Tokio would still wait for an event, while PHP wakes up and finds no request.
+fn begin(path: &Path, mut records: Vec<u8>, upload: Upload) -> io::Result<OwnedReadHalf> {
+    if upload.0.is_none() {
+        write(&mut records, RecordKind::Body, &[]);
+    }
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+    net::connect(&socket, &SocketAddrUnix::new(path)?)?;
+    let sent = net::send(&socket, &records, SendFlags::NOSIGNAL)?;
+    let (source, sink) = UnixStream::from_std(socket.into())?.into_split();
+    if sent < records.len() || upload.0.is_some() {
+        tokio::task::spawn_local(send(sink, records.split_off(sent), upload));
+    }
+    Ok(source)
+}
+
 /// Sends the records and the upload. Dropping `sink` then ends the stream, which a PHP process waits for before it
 /// takes its next request. PHP does not take that for a disconnected client: only a failed write tells it so.
 async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload) {
-    while upload.0.is_some() {
-        if sink.write_all(&records).await.is_err() {
-            // The program does not have to read the whole body.
-            return;
+    // A write may fail, because the program does not have to read the whole body.
+    while sink.write_all(&records).await.is_ok() && upload.0.is_some() {
+        // If the file is unreadable, the request ends incomplete.
+        let Ok(chunk) = upload.next() else { return };
+        if chunk.is_empty() {
+            upload.0 = None;
         }
         records.clear();
-        match upload.next() {
-            Ok(chunk) if chunk.is_empty() => break,
-            Ok(chunk) => write(&mut records, RecordKind::Body, &chunk),
-            // The file is unreadable, so the request ends incomplete.
-            Err(_) => return,
-        }
+        write(&mut records, RecordKind::Body, &chunk);
     }
-    write(&mut records, RecordKind::Body, &[]);
-    sink.write_all(&records).await.ok();
 }
 
 /// The next piece of a response. Error messages go to the instance's log.
