@@ -390,8 +390,11 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
         };
         let accepted = tokio::select! {
             () = shutdown.cancelled() => break,
-            accepted = accepted => accepted,
+            // Tokio interrupts its own event loop whenever a new timer is the earliest. With this timer running, the
+            // timer for the head of each request never is.
+            accepted = tokio::time::timeout(HEADER_TIMEOUT / 2, accepted) => accepted,
         };
+        let Ok(accepted) = accepted else { continue };
         match accepted {
             Ok((stream, client, permit)) => {
                 serve_connection(
