@@ -1,7 +1,7 @@
 //! Connects to instances by the shortest safe way. Routers, crons, forwarders and tunnels all use it.
 //!
 //! ```text
-//! own network on this node   its forwarder hands over a socket that is connected inside    `local`
+//! own network on this node   its forwarder hands over sockets that were created inside     `local`, `spares`
 //! another machine            TLS to that node's tunnel, which dials there                  `tunnel`
 //! otherwise                  TCP to the allocated port
 //! ```
@@ -9,6 +9,7 @@
 
 mod link;
 pub mod local;
+mod spares;
 pub mod tunnel;
 
 use std::io;
@@ -28,6 +29,7 @@ use tokio_util::either::Either;
 pub use self::link::Link;
 pub use self::link::idle::IDLE_LIMIT;
 use self::link::idle::{IdleLinks, ReturnAddress, TunnelAddress};
+use self::spares::SpareSockets;
 use self::tunnel::TunnelRequest;
 use crate::cached_file::CachedFile;
 use crate::tls::{NodeIdentity, Tls};
@@ -76,6 +78,7 @@ struct NodeFiles {
     /// Read once, because tunnels need no renewed certificate.
     tls: OnceLock<Tls>,
     links: IdleLinks,
+    spares: SpareSockets,
 }
 
 /// The directory of the tunnel, next to that of any role.
@@ -93,6 +96,7 @@ impl Dialer {
             mesh: CachedFile::new(tunnel_directory(role).join(MESH_FILE)),
             tls: OnceLock::new(),
             links: IdleLinks::default(),
+            spares: SpareSockets::default(),
         })))
     }
 
@@ -241,9 +245,8 @@ impl Dialer {
     pub async fn connect_plainly(&self, to: Destination) -> io::Result<TcpStream> {
         let inside = match (&self.0, to.instance) {
             (Some(files), Some(instance)) => {
-                local::enter(&files.heart, instance, to.inner_port.unwrap_or(0))
-                    .await
-                    .ok()
+                let (heart, port) = (&files.heart, to.inner_port.unwrap_or(0));
+                files.spares.connect(heart, instance, port).await.ok()
             }
             _ => None,
         };

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! instances/ID/forwarder.socket    client: a port         forwarder: a byte, with a socket that is connected inside
+//!   then any number of times       client: a count        forwarder: a byte, with that many unconnected sockets
 //! wake.socket                      client: an instance    heart: a byte, once the instance runs
 //! ```
 //! A refusal closes the connection without that byte.
@@ -9,7 +10,7 @@
 use std::fs::{self, File, Permissions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -25,6 +26,12 @@ use tokio::net::{TcpStream, UnixListener, UnixStream};
 pub const FORWARDER_SOCKET: &str = "forwarder.socket";
 /// The socket of a heart, in its directory.
 pub const WAKE_SOCKET: &str = "wake.socket";
+/// The most sockets in one message. A larger batch would save little, and hold more descriptors.
+pub const BATCH_MAX: u8 = 32;
+
+/// The byte of a forwarder that has spare sockets. Older forwarders send 1, and older clients ignore the value.
+const HAS_SPARES: u8 = 2;
+const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(BATCH_MAX as usize));
 
 /// Listens in a directory, in place of an earlier process.
 ///
@@ -37,47 +44,60 @@ pub fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Gives a connection to the client of a forwarder.
+/// Gives up to [`BATCH_MAX`] sockets to the client of a forwarder.
 ///
 /// # Errors
 /// If the client has given up.
-pub fn hand_over(client: &UnixStream, connection: &TcpStream) -> io::Result<()> {
-    let descriptors = [connection.as_fd()];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+pub fn hand_over(client: &UnixStream, sockets: &[impl AsFd]) -> io::Result<()> {
+    let descriptors: Vec<BorrowedFd<'_>> = sockets.iter().map(AsFd::as_fd).collect();
+    let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
     sendmsg(
         client,
-        &[IoSlice::new(&[1])],
+        &[IoSlice::new(&[HAS_SPARES])],
         &mut ancillary,
         SendFlags::NOSIGNAL,
     )?;
     Ok(())
 }
 
-pub(super) async fn enter(heart: &Path, instance: InstanceId, port: u16) -> io::Result<TcpStream> {
+/// Returns a connection to a port inside, and the connection to the forwarder if that has spare sockets.
+pub(super) async fn enter(
+    heart: &Path,
+    instance: InstanceId,
+    port: u16,
+) -> io::Result<(TcpStream, Option<UnixStream>)> {
     let mut forwarder = connect(
         &heart.join(format!("instances/{instance}")),
         FORWARDER_SOCKET,
     )
     .await?;
     forwarder.write_u16(port).await?;
-    let receive = || {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let (reply, mut sockets) = receive(&forwarder).await?;
+    let socket = sockets.pop().ok_or(io::ErrorKind::ConnectionRefused)?;
+    let stream = TcpStream::from_std(socket.into())?;
+    Ok((stream, (reply == HAS_SPARES).then_some(forwarder)))
+}
+
+/// The next byte of a forwarder, with its sockets. A refusal has none.
+pub(super) async fn receive(forwarder: &UnixStream) -> io::Result<(u8, Vec<OwnedFd>)> {
+    let read = || {
+        let (mut reply, mut space) = ([0], [MaybeUninit::uninit(); ANCILLARY_BYTES]);
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
         recvmsg(
-            &forwarder,
-            &mut [IoSliceMut::new(&mut [0])],
+            forwarder,
+            &mut [IoSliceMut::new(&mut reply)],
             &mut ancillary,
             RecvFlags::CMSG_CLOEXEC,
         )?;
-        Ok(match ancillary.drain().next() {
-            Some(RecvAncillaryMessage::ScmRights(mut descriptors)) => descriptors.next(),
-            _ => None,
-        })
+        let sockets: Vec<OwnedFd> = match ancillary.drain().next() {
+            Some(RecvAncillaryMessage::ScmRights(descriptors)) => descriptors.collect(),
+            _ => Vec::new(),
+        };
+        Ok((reply[0], sockets))
     };
-    let socket = forwarder.async_io(Interest::READABLE, receive).await?;
-    TcpStream::from_std(socket.ok_or(io::ErrorKind::ConnectionRefused)?.into())
+    forwarder.async_io(Interest::READABLE, read).await
 }
 
 /// Asks the heart in a directory to wake an instance.

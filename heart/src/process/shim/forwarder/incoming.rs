@@ -1,8 +1,8 @@
 //! Connections into an own network.
 //!
 //! The router, the tunnel and the other forwarders of the node get a socket that is already connected inside, to any
-//! port. The allocated port leads only to the declared ones, through the relay: it serves health checks, older routers,
-//! and other machines without encryption.
+//! port, and then spare sockets to connect themselves. The allocated port leads only to the declared ports, through the
+//! relay: it serves health checks, older routers, and other machines without encryption.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,7 +15,7 @@ use common::rules::tcp::PORT_PREAMBLE;
 use node::dialer::{Stream, local};
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio::time::{Instant, timeout};
 
 use super::pace::Activity;
@@ -156,9 +156,26 @@ impl ProgramPorts {
         let socket = self.netns.socket(target).await?;
         // If the program's queue is full, the client waits and gives up as it would for a direct connection.
         tokio::select! {
-            connected = socket.connect(target) => local::hand_over(&client, &connected?),
-            closed = client.read_u8() => closed.map(drop),
+            connected = socket.connect(target) => local::hand_over(&client, &[connected?])?,
+            closed = client.read_u8() => return closed.map(drop),
         }
+        self.supply_spares(client, target).await
+    }
+
+    /// Hands over batches of unconnected sockets, until the client closes its connection.
+    async fn supply_spares(&self, mut client: UnixStream, target: SocketAddr) -> io::Result<()> {
+        let mut request = client.read_u8().await;
+        while let Ok(count) = request {
+            let batch = (0..count.min(local::BATCH_MAX)).map(move |_| socket(target));
+            let sockets: Vec<TcpSocket> = self.netns.run(move || batch.collect()).await?;
+            local::hand_over(&client, &sockets)?;
+            // These copies would keep the client's connections open.
+            drop(sockets);
+            request = client.read_u8().await;
+            // The client has used the batch by now, which may have filled the program's queue.
+            self.note_connection();
+        }
+        Ok(())
     }
 
     async fn forward(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
