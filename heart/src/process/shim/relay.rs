@@ -1,6 +1,5 @@
 //! The relay of forwarders and tunnels: accepts connections, and copies bytes between two of them.
 
-use std::borrow::BorrowMut;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,18 +47,23 @@ pub(crate) async fn serve<S, A, Accepted, Handled>(
     }
 }
 
+/// Configures two new connections, and carries the bytes between them.
+pub(super) async fn join(mut client: Stream, server: io::Result<Stream>) -> io::Result<()> {
+    let mut server = server.inspect_err(|_| reset(&mut client))?;
+    configure(&socket(&mut client));
+    configure(&socket(&mut server));
+    carry(&mut client, server).await
+}
+
+/// Makes a socket send without delay, and notice a dead machine.
+pub(super) fn configure(socket: &SockRef<'_>) {
+    // These fail only for a connection that has ended, which the copy notices.
+    socket.set_tcp_nodelay(true).ok();
+    socket.set_tcp_keepalive(&PROBES).ok();
+}
+
 /// Copies in both directions. A failure resets both connections, so that neither side mistakes it for the end.
-pub(super) async fn join(
-    mut client: impl BorrowMut<Stream>,
-    server: io::Result<Stream>,
-) -> io::Result<()> {
-    let client = client.borrow_mut();
-    let mut server = server.inspect_err(|_| reset(client))?;
-    for stream in [&mut *client, &mut server] {
-        // These fail only for a connection that has ended, which the copy notices.
-        socket(stream).set_tcp_nodelay(true).ok();
-        socket(stream).set_tcp_keepalive(&PROBES).ok();
-    }
+pub(super) async fn carry(client: &mut Stream, mut server: Stream) -> io::Result<()> {
     copy(client, &mut server).await.inspect_err(|_| {
         reset(client);
         reset(&mut server);

@@ -21,6 +21,7 @@ use common::mesh::Mesh;
 use node::dialer::tunnel::{self, TunnelRequest};
 use node::dialer::{Dialer, IDLE_LIMIT, Link, Stream, local, tunnel_directory};
 use node::tls::HANDSHAKE_TIMEOUT;
+use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
@@ -144,6 +145,7 @@ impl Tunnel {
     /// Serves the requests of another node, for as long as that is a member of the cluster.
     async fn decrypt(&self, socket: TcpStream) -> io::Result<()> {
         let (tls, here) = (self.dialer.tls()?, socket.local_addr()?.ip().to_canonical());
+        relay::configure(&SockRef::from(&socket));
         let (node, link) = timeout(HANDSHAKE_TIMEOUT, tunnel::accept(tls, socket)).await??;
         self.refresh();
         let serving = async {
@@ -197,7 +199,8 @@ impl Tunnel {
         let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_plainly(to)).await?;
         let server = request.respond(&mut link, server).await?;
         let mut client = Stream::Right(link);
-        relay::join(&mut client, Ok(Stream::Left(server))).await?;
+        // The instance is on this machine, so its connection needs no probes.
+        relay::carry(&mut client, Stream::Left(server)).await?;
         Ok(match client {
             Stream::Right(mut link) => link.end_frames().then_some(link),
             Stream::Left(_) => None,
