@@ -10,6 +10,7 @@
 mod link;
 pub mod local;
 mod spares;
+mod transfer;
 pub mod tunnel;
 
 use std::io;
@@ -30,6 +31,7 @@ pub use self::link::Link;
 pub use self::link::idle::IDLE_LIMIT;
 use self::link::idle::{IdleLinks, ReturnAddress, TunnelAddress};
 use self::spares::SpareSockets;
+pub use self::transfer::copy;
 use self::tunnel::TunnelRequest;
 use crate::cached_file::CachedFile;
 use crate::tls::{NodeIdentity, Tls};

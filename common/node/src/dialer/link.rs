@@ -18,7 +18,7 @@ use self::idle::ReturnAddress;
 
 const HEADER_BYTES: usize = size_of::<u16>();
 /// With its header, a frame fits into one record of TLS.
-const FRAME_MAX_BYTES: usize = (16 << 10) - HEADER_BYTES;
+pub(super) const FRAME_MAX_BYTES: usize = (16 << 10) - HEADER_BYTES;
 
 /// One connection through a tunnel.
 #[derive(Debug)]
@@ -66,6 +66,15 @@ impl Link {
     pub fn end_frames(&mut self) -> bool {
         let frames = self.wire().frames.take();
         frames.is_some_and(|frames| frames.has_received_end && frames.has_sent_end)
+    }
+
+    /// Adds a frame, which must not be empty, to the next flush or shutdown. Returns false if the link takes no frames.
+    pub(super) fn queue(&mut self, bytes: &[u8]) -> bool {
+        match &mut self.wire().frames {
+            Some(frames) if !frames.has_sent_end => frames.push(bytes),
+            _ => return false,
+        }
+        true
     }
 
     /// The socket below the encryption.

@@ -69,6 +69,11 @@ impl Authority {
     }
 }
 
+/// The identity of a heart in a new cluster.
+pub(crate) fn heart(node: u64) -> Tls {
+    Authority::new("c1").tls(node, Role::Heart)
+}
+
 fn today() -> Duration {
     Duration::from_millis(wall_clock().0)
 }

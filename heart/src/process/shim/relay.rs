@@ -4,10 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::dialer::Stream;
+use node::dialer::{Stream, copy};
 use rustix::process::{Resource, getrlimit};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Semaphore;
 
 /// A listener accepts this many connections at once, or a quarter of the process's files if that is more, as for a
@@ -68,22 +67,6 @@ pub(super) async fn carry(client: &mut Stream, mut server: Stream) -> io::Result
         reset(client);
         reset(&mut server);
     })
-}
-
-async fn copy(client: &mut Stream, server: &mut Stream) -> io::Result<()> {
-    let (mut from_client, mut to_client) = tokio::io::split(client);
-    let (mut from_server, mut to_server) = tokio::io::split(server);
-    let sending = async {
-        // A server may respond and close without reading everything. Its response must still arrive.
-        tokio::io::copy(&mut from_client, &mut to_server).await.ok();
-        to_server.shutdown().await.ok();
-        Ok(())
-    };
-    let receiving = async {
-        tokio::io::copy(&mut from_server, &mut to_client).await?;
-        to_client.shutdown().await
-    };
-    tokio::try_join!(sending, receiving).map(drop)
 }
 
 fn reset(stream: &mut Stream) {
