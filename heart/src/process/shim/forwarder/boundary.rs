@@ -123,6 +123,8 @@ impl BoundaryKeeper {
 }
 
 /// The commands of `nft` that replace the table. Connections to peers have been redirected before the filter.
+///
+/// Established connections get no shortcut, because a new boundary must also cut those that it forbids.
 fn rules(boundary: &Boundary) -> String {
     let open = |is_wanted: fn(&IpAddr) -> bool| -> Vec<String> {
         let wanted = boundary.open.iter().filter(|open| is_wanted(&open.ip()));
@@ -159,13 +161,15 @@ fn rules(boundary: &Boundary) -> String {
         open(IpAddr::is_ipv6),
         "accept",
     );
-    let nodes_v4 = rule("ip daddr", closed(IpAddr::is_ipv4), "goto refuse");
-    let nodes_v6 = rule("ip6 daddr", closed(IpAddr::is_ipv6), "goto refuse");
+    let nodes_v4 = rule("ip daddr", closed(IpAddr::is_ipv4), "goto closed");
+    let nodes_v6 = rule("ip6 daddr", closed(IpAddr::is_ipv6), "goto closed");
     format!(
         "table inet paasmaker-boundary
         delete table inet paasmaker-boundary
         table inet paasmaker-boundary {{
-            chain refuse {{
+            chain closed {{
+                {open_v4}
+                {open_v6}
                 meta l4proto 6 reject with tcp reset
                 drop
             }}
@@ -177,10 +181,8 @@ fn rules(boundary: &Boundary) -> String {
                 type filter hook output priority 0
                 oif lo accept
                 ct status dnat accept
-                {open_v4}
-                {open_v6}
-                ip daddr {{ {SUBNET}/16, {CLOSED_V4} }} goto refuse
-                ip6 daddr {{ {SUBNET_V6}/64, {CLOSED_V6} }} goto refuse
+                ip daddr {{ {SUBNET}/16, {CLOSED_V4} }} goto closed
+                ip6 daddr {{ {SUBNET_V6}/64, {CLOSED_V6} }} goto closed
                 {nodes_v4}
                 {nodes_v6}
             }}
