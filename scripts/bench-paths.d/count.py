@@ -1,13 +1,20 @@
 """Runs a client, counts the servers' work with `perf stat`, and writes it per request, as cells of a Markdown table."""
 import argparse
+import os
+import re
 import resource
 import subprocess
 import sys
 import tempfile
 from collections import Counter, defaultdict, namedtuple
+from contextlib import contextmanager
 from pathlib import Path
 
 CALLS, SWITCHES, INSTRUCTIONS = EVENTS = ("raw_syscalls:sys_enter", "context-switches", "instructions")
+# The group of the probes that count calls of these functions.
+ALLOCATIONS = f"allocations{os.getpid()}"
+MIMALLOC = ("mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned")
+LIBC = ("malloc", "calloc", "realloc", "posix_memalign")
 # A process with fewer context switches per request only runs its timers, and is not on the path.
 MIN_SWITCHES = 0.25
 
@@ -48,6 +55,21 @@ def find_servers(options):
     return {pid: processes[pid] for pid in chosen - ignored}
 
 
+@contextmanager
+def allocation_probes(servers):
+    """Probes the allocators of the C library and of each copy of `pm`."""
+    libc = re.search(r"/\S+/libc\.so\S*", Path("/proc/self/maps").read_text())[0]
+    programs = [Path(f"/proc/{pid}/exe") for pid, process in servers.items() if process.name.startswith("pm-")]
+    copies = {program.stat().st_ino: program.resolve() for program in programs if program.resolve().exists()}
+    try:
+        for index, (file, functions) in enumerate([(libc, LIBC), *((copy, MIMALLOC) for copy in copies.values())]):
+            probes = [f"--add={ALLOCATIONS}:{function}{index}={function}" for function in functions]
+            subprocess.run(["perf", "probe", "--no-demangle", "--exec", file, *probes], check=True)
+        yield
+    finally:
+        subprocess.run(["perf", "probe", "--del", f"{ALLOCATIONS}:*"], check=True)
+
+
 def count(servers, options):
     """The events per request of each process, including those of the threads and children that it starts meanwhile."""
     owners = {thread: pid for pid, process in servers.items() for thread in process.threads}
@@ -55,9 +77,9 @@ def count(servers, options):
     # perf opens a file for each thread and event.
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    with tempfile.NamedTemporaryFile("r") as report:
+    with allocation_probes(servers), tempfile.NamedTemporaryFile("r") as report:
         perf = ["perf", "stat", "--per-thread", "--field-separator", ";", "--output", report.name]
-        perf += ["--event", ",".join(EVENTS), "--pid", ",".join(servers)]
+        perf += ["--event", ",".join([*EVENTS, f"{ALLOCATIONS}:*"]), "--pid", ",".join(servers)]
         subprocess.run([*perf, "--", *options.client], check=True)
         for line in report:
             if ";" not in line:
@@ -66,7 +88,8 @@ def count(servers, options):
             pid = owners.get(thread.rpartition("-")[2])
             # The value is a remark if the thread never ran, or if the machine lacks the counter.
             if pid and value.isdigit():
-                counts[pid][INSTRUCTIONS if INSTRUCTIONS in event else event] += int(value) / options.requests
+                kind = next(kind for kind in (ALLOCATIONS, *EVENTS) if kind in event)
+                counts[pid][kind] += int(value) / options.requests
     return {pid: events for pid, events in counts.items() if events[SWITCHES] >= MIN_SWITCHES}
 
 
@@ -76,7 +99,8 @@ def describe(counts, servers):
     woken = sum(min(1, events[SWITCHES]) for events in counts.values())
     instructions = f"{total[INSTRUCTIONS]:.0f}" if total[INSTRUCTIONS] else "no counter"
     parts = sorted(f"{servers[pid].name} {events[CALLS]:.1f}/{events[SWITCHES]:.1f}" for pid, events in counts.items())
-    return f"{woken:.1f} | {total[CALLS]:.1f} | {total[SWITCHES]:.1f} | {instructions} | {', '.join(parts)}"
+    figures = [f"{figure:.1f}" for figure in (woken, total[CALLS], total[SWITCHES], total[ALLOCATIONS])]
+    return " | ".join([*figures, instructions, ", ".join(parts)])
 
 
 def main():

@@ -48,6 +48,6 @@ row() { # series description baseline-series description
 }
 
 heading() {
-    echo '| per request | processes woken | system calls | context switches | instructions | calls/switches by program |'
-    echo '| --- | ---: | ---: | ---: | ---: | --- |'
+    echo '| per request | woken | system calls | switches | allocations | instructions | calls/switches by program |'
+    echo '| --- | ---: | ---: | ---: | ---: | ---: | --- |'
 }

@@ -1,6 +1,8 @@
 //! The router against real sockets: backends, clients and a pacemaker of the tests' own.
 
 #[cfg(test)]
+mod allocations;
+#[cfg(test)]
 mod balancer;
 #[cfg(test)]
 mod descriptors;
