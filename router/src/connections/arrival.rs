@@ -93,6 +93,7 @@ impl ReadyClient {
         let remote = SocketAddr::new(address, remote.port());
         let client = Client {
             remote,
+            remote_text: remote.to_string().into(),
             scheme,
             address: HeaderValue::try_from(address.to_string())
                 .expect("an address in text form is allowed in a header"),

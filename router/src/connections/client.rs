@@ -41,6 +41,8 @@ impl Scheme {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) remote: SocketAddr,
+    /// `remote` as the access log shows it.
+    pub(crate) remote_text: Box<str>,
     pub(crate) scheme: Scheme,
     /// The address without the port, as in `X-Forwarded-For`.
     pub(crate) address: HeaderValue,

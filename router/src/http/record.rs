@@ -68,8 +68,8 @@ struct Head {
     uri: Uri,
     host: Option<HeaderValue>,
     request_id: Option<HeaderValue>,
-    /// The client, or the visitor behind a trusted one.
-    remote: SocketAddr,
+    /// The address of the visitor behind a trusted client.
+    visitor: Option<String>,
 }
 
 impl Record {
@@ -82,7 +82,7 @@ impl Record {
                 uri: request.uri().clone(),
                 host: host(request),
                 request_id: None,
-                remote: client.remote,
+                visitor: None,
             })
         });
         Self {
@@ -135,7 +135,7 @@ impl Record {
     /// Logs this address instead of the proxy's. Its port is unknown.
     pub(crate) fn set_visitor(&mut self, visitor: IpAddr) {
         if let Some(head) = &mut self.head {
-            head.remote = SocketAddr::new(visitor, 0);
+            head.visitor = Some(SocketAddr::new(visitor, 0).to_string());
         }
     }
 
@@ -352,7 +352,7 @@ impl Record {
         };
         Some(Line {
             time: SystemTime::now(),
-            remote: head.remote,
+            remote: head.visitor.as_deref().unwrap_or(&self.client.remote_text),
             scheme: self.client.scheme.as_str(),
             method: &head.method,
             uri: &head.uri,

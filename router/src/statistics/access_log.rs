@@ -143,7 +143,8 @@ impl Lines {
 
     fn send_chunk(&self, buffer: &mut LineBuffer, now: Instant) {
         buffer.flushed_at = Some(now);
-        let empty = Vec::with_capacity(buffer.bytes.len());
+        // The next batch may be a little longer, and growing would copy it.
+        let empty = Vec::with_capacity(buffer.bytes.len() * 9 / 8);
         let lines = std::mem::replace(&mut buffer.bytes, empty);
         let count = std::mem::take(&mut buffer.count);
         if self.log.entries.try_send(Entry::Lines(lines)).is_err() {

@@ -1,10 +1,8 @@
 //! One line of the access log: a JSON object. The path is logged without its query, which may contain secrets.
 
-use std::borrow::Cow;
-use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-use common::id::{ApplicationId, InstanceId, VersionNumber};
+use common::id::{InstanceId, VersionNumber};
 use common::time::Timestamp;
 use http::{HeaderValue, Method, Uri};
 use serde::Serialize;
@@ -19,7 +17,7 @@ const PATH_MAX_BYTES: usize = 2_048;
 #[derive(Debug)]
 pub(crate) struct Line<'request> {
     pub(crate) time: SystemTime,
-    pub(crate) remote: SocketAddr,
+    pub(crate) remote: &'request str,
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
     pub(crate) method: &'request Method,
@@ -36,43 +34,6 @@ pub(crate) struct Line<'request> {
     pub(crate) retries: u32,
     pub(crate) refusal: Option<Refusal>,
     pub(crate) is_complete: bool,
-}
-
-/// The serialized form of a line, without absent fields.
-#[serde_with::skip_serializing_none]
-#[derive(Serialize)]
-struct SerializedLine<'line> {
-    time: &'line str,
-    request_id: Option<&'line str>,
-    remote: SocketAddr,
-    scheme: &'static str,
-    host: Option<Cow<'line, str>>,
-    method: &'line str,
-    path: &'line str,
-    status: u16,
-    workspace: Option<&'line str>,
-    application: Option<&'line str>,
-    /// Searches use this, because a deleted application's name can be taken again.
-    application_id: Option<ApplicationId>,
-    instance_type: Option<&'line str>,
-    version: Option<VersionNumber>,
-    instance: Option<InstanceId>,
-    bytes_in: u64,
-    bytes_out: u64,
-    duration_us: u64,
-    upstream_us: Option<u64>,
-    retries: u32,
-    error: Option<&'static str>,
-    #[serde(skip_serializing_if = "is_true")]
-    whole: bool,
-}
-
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "the signature that serde asks for"
-)]
-fn is_true(value: &bool) -> bool {
-    *value
 }
 
 /// Formats times. Most lines fall within the same second as the previous one, so only the last digits change.
@@ -113,45 +74,80 @@ impl Clock {
 }
 
 impl Line<'_> {
-    /// Appends the line to the batch.
+    /// Appends the line to the batch, without absent fields. Derived serialization would escape every name again, which
+    /// took an eighth of a request's instructions.
     pub(super) fn write(&self, clock: &mut Clock, lines: &mut Vec<u8>) {
-        let before = lines.len();
-        if let Err(error) = serde_json::to_writer(&mut *lines, &self.written(clock)) {
-            tracing::error!(%error, "could not serialize an access log line");
-            lines.truncate(before);
-            return;
-        }
-        lines.push(b'\n');
-    }
-
-    fn written<'line>(&'line self, clock: &'line mut Clock) -> SerializedLine<'line> {
         let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let path = self.uri.path();
-        SerializedLine {
-            time: clock.write(self.time),
-            request_id: self.request_id.and_then(|id| id.to_str().ok()),
-            remote: self.remote,
-            scheme: self.scheme,
-            host: self
-                .host
-                .map(|host| String::from_utf8_lossy(host.as_bytes())),
-            method: self.method.as_str(),
-            path: path.get(..PATH_MAX_BYTES).unwrap_or(path),
-            status: self.status,
-            workspace: self.route.map(|labels| labels.workspace.as_str()),
-            application: self.route.map(|labels| labels.application_name.as_str()),
-            application_id: self.route.map(|labels| labels.application),
-            instance_type: self.route.map(|labels| labels.instance_type.as_str()),
-            version: self.backend.map(|(_, version)| version),
-            instance: self.backend.map(|(instance, _)| instance),
-            bytes_in: self.bytes_in,
-            bytes_out: self.bytes_out,
-            duration_us: us(self.duration),
-            upstream_us: self.upstream.map(us),
-            retries: self.retries,
-            error: self.refusal.map(Refusal::code),
-            whole: self.is_complete,
+        let start = lines.len();
+        let mut fields = JsonFields(lines);
+        fields.text("time", clock.write(self.time));
+        if let Some(id) = self.request_id {
+            fields.text("request_id", id);
         }
+        fields.text("remote", self.remote);
+        fields.text("scheme", self.scheme);
+        if let Some(host) = self.host {
+            fields.text("host", host);
+        }
+        fields.text("method", self.method.as_str());
+        fields.text("path", path.get(..PATH_MAX_BYTES).unwrap_or(path));
+        fields.value("status", self.status);
+        if let Some(route) = self.route {
+            fields.text("workspace", &route.workspace);
+            fields.text("application", &route.application_name);
+            // Searches use this, because a deleted application's name can be taken again.
+            fields.value("application_id", route.application);
+            fields.text("instance_type", route.instance_type.as_str());
+        }
+        if let Some((instance, version)) = self.backend {
+            fields.value("version", version);
+            fields.value("instance", instance);
+        }
+        fields.value("bytes_in", self.bytes_in);
+        fields.value("bytes_out", self.bytes_out);
+        fields.value("duration_us", us(self.duration));
+        if let Some(upstream) = self.upstream {
+            fields.value("upstream_us", us(upstream));
+        }
+        fields.value("retries", self.retries);
+        if let Some(refusal) = self.refusal {
+            fields.text("error", refusal.code());
+        }
+        if !self.is_complete {
+            fields.value("whole", false);
+        }
+        lines[start] = b'{';
+        lines.extend_from_slice(b"}\n");
+    }
+}
+
+/// Appends fields of a JSON object, each after a comma.
+struct JsonFields<'lines>(&'lines mut Vec<u8>);
+
+impl JsonFields<'_> {
+    fn name(&mut self, name: &'static str) {
+        self.0.extend_from_slice(b",\"");
+        self.0.extend_from_slice(name.as_bytes());
+        self.0.extend_from_slice(b"\":");
+    }
+
+    fn value(&mut self, name: &'static str, value: impl Serialize) {
+        self.name(name);
+        serde_json::to_writer(&mut *self.0, &value).expect("numbers and text have a JSON form");
+    }
+
+    fn text(&mut self, name: &'static str, text: impl AsRef<[u8]>) {
+        let text = text.as_ref();
+        let is_plain = |byte: &u8| byte.is_ascii_graphic() & (*byte != b'"') & (*byte != b'\\');
+        // Without an early exit, the processor checks many bytes at once.
+        if !text.iter().fold(true, |all, byte| all & is_plain(byte)) {
+            return self.value(name, String::from_utf8_lossy(text));
+        }
+        self.name(name);
+        self.0.push(b'"');
+        self.0.extend_from_slice(text);
+        self.0.push(b'"');
     }
 }
 
@@ -167,7 +163,7 @@ mod tests {
         );
         let line = Line {
             time: SystemTime::UNIX_EPOCH,
-            remote: SocketAddr::from(([192, 0, 2, 7], 1234)),
+            remote: "192.0.2.7:1234",
             scheme: "https",
             method: &Method::GET,
             uri: &uri,
@@ -193,6 +189,17 @@ mod tests {
              \"method\":\"GET\",\"path\":\"/secret\",\"status\":404,\"bytes_in\":0,\"bytes_out\":3,\
              \"duration_us\":7,\"retries\":0,\"error\":\"no_route\"}\n"
         );
+    }
+
+    #[test]
+    fn any_byte_is_written_as_the_json_library_writes_it() {
+        for byte in 0..=u8::MAX {
+            let (text, mut line) = ([b'a', byte, b'z'], Vec::new());
+            JsonFields(&mut line).text("path", text);
+
+            let expected = serde_json::json!(String::from_utf8_lossy(&text));
+            assert_eq!(line, format!(",\"path\":{expected}").into_bytes());
+        }
     }
 
     #[test]
