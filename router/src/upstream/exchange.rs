@@ -168,6 +168,7 @@ impl BackendConnection {
             upload,
             doubts: should_probe,
             progress: Progress::default(),
+            has_waited: false,
         }
     }
 
@@ -185,13 +186,8 @@ impl BackendConnection {
         body: &mut Incoming,
         ctx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        self.driver.drive(ctx);
-        match self.driver {
-            Driver::Task => Pin::new(body).poll_frame(ctx),
-            Driver::Inline(_) | Driver::Ended => {
-                Pin::new(body).poll_frame(&mut Context::from_waker(Waker::noop()))
-            }
-        }
+        let read = |ctx: &mut Context<'_>| Pin::new(&mut *body).poll_frame(ctx);
+        self.driver.poll_output(ctx, read)
     }
 }
 
@@ -205,6 +201,23 @@ fn spawn(connection: impl Future<Output = hyper::Result<()>> + 'static) {
 }
 
 impl Driver {
+    /// Polls something that the connection produces, and drives the connection if that is not ready yet.
+    fn poll_output<T>(
+        &mut self,
+        ctx: &mut Context<'_>,
+        mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        if matches!(self, Self::Task) {
+            return poll(ctx);
+        }
+        let mut without_waker = Context::from_waker(Waker::noop());
+        if let Poll::Ready(output) = poll(&mut without_waker) {
+            return Poll::Ready(output);
+        }
+        self.drive(ctx);
+        poll(&mut without_waker)
+    }
+
     fn drive(&mut self, ctx: &mut Context<'_>) {
         let Self::Inline(connection) = self else {
             return;
@@ -250,6 +263,7 @@ pin_project! {
         upload: Option<Rc<Upload>>,
         doubts: D,
         progress: Progress,
+        has_waited: bool,
     }
 }
 
@@ -262,14 +276,12 @@ where
 
     fn poll(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<WaitOutcome> {
         let mut this = self.project();
-        this.driver.drive(ctx);
-        let polled = match this.driver {
-            Driver::Inline(_) | Driver::Ended => {
-                this.response.poll(&mut Context::from_waker(Waker::noop()))
-            }
-            Driver::Task => this.response.poll(ctx),
-        };
-        if let Poll::Ready(sent) = polled {
+        // The response has probably arrived. If hyper got the task's waker now, reading the body would wake the task.
+        if std::mem::replace(this.has_waited, true) && this.upload.is_none() {
+            this.driver.drive(&mut Context::from_waker(Waker::noop()));
+        }
+        let response = |ctx: &mut Context<'_>| this.response.as_mut().poll(ctx);
+        if let Poll::Ready(sent) = this.driver.poll_output(ctx, response) {
             return Poll::Ready(WaitOutcome::Sent(sent));
         }
         if let Some(upload) = this.upload
