@@ -40,7 +40,7 @@ pub(crate) enum BodyError {
 #[derive(Debug)]
 pub(crate) struct ResponseBody {
     content: Content,
-    record: Option<Record>,
+    record: Option<Box<Record>>,
     /// The error for hyper, once it has written all earlier data.
     failure: Option<BodyError>,
     /// Set until the last byte of a compressed body.
@@ -150,9 +150,8 @@ impl ResponseBody {
     }
 
     /// Ties `record` to this body, so that both end together.
-    pub(crate) fn with_record(mut self, record: Record) -> Self {
+    pub(crate) fn set_record(&mut self, record: Box<Record>) {
         self.record = Some(record);
-        self
     }
 
     /// Like `poll_frame`, but reports a failure only after the client has received all earlier data.

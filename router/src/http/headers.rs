@@ -9,7 +9,7 @@
 use std::net::IpAddr;
 
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, TRAILER,
+    CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue,
     TRANSFER_ENCODING, UPGRADE,
 };
 
@@ -48,25 +48,26 @@ pub(crate) fn forward_request(
     origin: &Origin<'_>,
     request_id: impl FnOnce() -> HeaderValue,
 ) -> HeaderValue {
-    remove_hop_by_hop(headers);
-    headers.remove(EXPECT);
-    // Without this announcement, trailers are not forwarded: some servers treat them like headers.
-    headers.remove(TRAILER);
+    remove_connection(headers);
+    // Without their announcement, trailers are not forwarded: some servers treat them like headers.
+    remove_all(headers, |name| {
+        is_hop_by_hop(name)
+            || matches!(name.as_str(), "expect" | "trailer")
+            || !origin.is_trusted && is_forwarding(name)
+    });
     join_cookies(headers);
-    if !origin.is_trusted {
-        remove_all(headers, is_forwarding);
-    }
-    let id = headers
-        .get(REQUEST_ID)
+    // Hashing a name is slow, and only a trusted client's fields are left.
+    let given = |name: HeaderName| origin.is_trusted.then(|| headers.get(name)).flatten();
+    let list = match given(FORWARDED_FOR) {
+        Some(_) => extend_list(headers, origin.client),
+        None => origin.client.clone(),
+    };
+    let id = given(REQUEST_ID)
         .filter(|id| is_request_id(id))
         .cloned()
         .unwrap_or_else(request_id);
     headers.insert(REQUEST_ID, id.clone());
     headers.insert(HOST, origin.host.clone());
-    let list = match headers.get(&FORWARDED_FOR) {
-        Some(_) => extend_list(headers, origin.client),
-        None => origin.client.clone(),
-    };
     headers.insert(FORWARDED_FOR, list);
     // A proxy that names only its scheme does not listen on our port.
     let proxy_port =
@@ -152,7 +153,8 @@ pub(crate) fn forward_response(headers: &mut HeaderMap) {
     {
         headers.remove(CONTENT_LENGTH);
     }
-    remove_hop_by_hop(headers);
+    remove_connection(headers);
+    remove_all(headers, is_hop_by_hop);
 }
 
 /// Asks the backend to switch to this protocol.
@@ -209,29 +211,34 @@ pub(crate) fn has_plain_framing(headers: &HeaderMap) -> bool {
     }
 }
 
-/// Compares the few names that a message has, which is cheaper than looking up all that it could have.
-fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let options = headers.get_all(CONNECTION).iter().flat_map(tokens);
+/// Removes `Connection`, and the fields that it names.
+fn remove_connection(headers: &mut HeaderMap) {
+    let Entry::Occupied(connection) = headers.entry(CONNECTION) else {
+        return;
+    };
+    let options = connection.iter().flat_map(tokens);
     let named: Vec<HeaderName> = options
         .filter(|option| *option != b"keep-alive")
         .filter_map(|option| HeaderName::from_bytes(option).ok())
         .collect();
+    connection.remove();
     for name in named {
         headers.remove(name);
     }
-    remove_all(headers, |name| {
-        matches!(
-            name.as_str(),
-            "connection"
-                | "keep-alive"
-                | "proxy-authenticate"
-                | "proxy-authorization"
-                | "proxy-connection"
-                | "te"
-                | "transfer-encoding"
-                | "upgrade"
-        )
-    });
+}
+
+/// Comparing the few names that a message has is cheaper than looking up all that it could have.
+fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(
+        name.as_str(),
+        "keep-alive"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "proxy-connection"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+    )
 }
 
 /// HTTP/2 may split `Cookie` for compression; HTTP/1.1 requires one line (RFC 9113, section 8.2.3).

@@ -151,7 +151,7 @@ async fn stop_reading(record: &Record) {
 fn finish(
     outcome: Outcome,
     visit: Option<Box<Visit>>,
-    record: Record,
+    record: Box<Record>,
     (worker, client, http2_bodies): (Rc<Worker>, Rc<Client>, Option<Rc<BodyRegistry>>),
 ) -> Response<ClientBody> {
     let (mut response, tunnel) = match outcome {
@@ -169,7 +169,7 @@ fn finish(
         tunnel.spawn(worker, client, record);
         return response.map(ClientBody::Given);
     }
-    let mut response = response.map(|body| body.with_record(record));
+    response.body_mut().set_record(record);
     client.activity.bypass.set_may_be_tunnel(false);
     if worker.is_closing.get() && http2_bodies.is_none() {
         let close = HeaderValue::from_static("close");
@@ -185,7 +185,7 @@ fn finish(
 fn outcome_of(
     answer: ResponseSource,
     record: &Record,
-    prepared: &mut Result<PreparedRequest, Refusal>,
+    prepared: &mut Result<Box<PreparedRequest>, Refusal>,
 ) -> Result<Outcome, Refusal> {
     let prepared = prepared.as_mut().map_err(|refusal| *refusal)?;
     let mut response = match (answer, prepared.upgrade.take()) {

@@ -56,7 +56,7 @@ pub(crate) struct Record {
     failed: Option<Arc<Backend>>,
     /// Returns to the pool if the response is complete.
     connection: Option<BackendConnection>,
-    head: Option<Box<Head>>,
+    head: Option<Head>,
     /// Its turn within the application's limit on concurrent requests.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
@@ -73,19 +73,22 @@ struct Head {
 }
 
 impl Record {
-    pub(crate) fn begin<B>(worker: &Rc<Worker>, client: &Rc<Client>, request: &Request<B>) -> Self {
+    /// Boxed, because it moves many times with its request and response.
+    pub(crate) fn begin<B>(
+        worker: &Rc<Worker>,
+        client: &Rc<Client>,
+        request: &Request<B>,
+    ) -> Box<Self> {
         let is_multiplexed = request.version() == http::Version::HTTP_2;
         client.activity.on_request(is_multiplexed);
-        let head = worker.log.is_some().then(|| {
-            Box::new(Head {
-                method: request.method().clone(),
-                uri: request.uri().clone(),
-                host: host(request),
-                request_id: None,
-                visitor: None,
-            })
+        let head = worker.log.is_some().then(|| Head {
+            method: request.method().clone(),
+            uri: request.uri().clone(),
+            host: host(request),
+            request_id: None,
+            visitor: None,
         });
-        Self {
+        Box::new(Self {
             worker: Rc::clone(worker),
             client: Rc::clone(client),
             started: Instant::now(),
@@ -105,7 +108,7 @@ impl Record {
             connection: None,
             head,
             permit: None,
-        }
+        })
     }
 
     /// Reserves one of the worker's places for requests until the request ends.

@@ -41,7 +41,7 @@ impl PreparedRequest {
         client: &Client,
         record: &mut Record,
         mut request: Request<Incoming>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Box<Self>, Refusal> {
         let upgrade = match request.version() {
             Version::HTTP_11 => headers::upgrade(request.headers()),
             _ => None,
@@ -86,14 +86,14 @@ impl PreparedRequest {
         });
         let mut outgoing = OutgoingRequest::new(parts, body, client, record);
         outgoing.target = target;
-        Ok(Self {
+        Ok(Box::new(Self {
             name,
             outgoing,
             upgrade,
             is_secure,
             address,
             visit: None,
-        })
+        }))
     }
 
     pub(super) fn access_request(&self) -> AccessRequest {

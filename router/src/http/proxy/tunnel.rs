@@ -51,11 +51,11 @@ pub(super) fn accept(
 
 impl Tunnel {
     /// Starts the task that copies the bytes; `record` ends with it.
-    pub(super) fn spawn(self, worker: Rc<Worker>, client: Rc<Client>, record: Record) {
+    pub(super) fn spawn(self, worker: Rc<Worker>, client: Rc<Client>, record: Box<Record>) {
         tokio::task::spawn_local(host::bugs::contain(self.run(worker, client, record)));
     }
 
-    async fn run(self, worker: Rc<Worker>, client: Rc<Client>, mut record: Record) {
+    async fn run(self, worker: Rc<Worker>, client: Rc<Client>, mut record: Box<Record>) {
         // A few WebSockets would use up the limit on concurrent requests.
         record.permit = None;
         let _registration = worker.connections.register_tunnel(&worker);
