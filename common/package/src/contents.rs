@@ -15,8 +15,9 @@ use rustix::io::Errno;
 
 use super::error::{LargeFile, PackError};
 use super::left_out::{Reason, SkippedFile};
+use super::limits::Limits;
+use super::macos;
 use super::rules::{Rules, Verdict};
-use super::unpack::Limits;
 
 /// Names that are never packed, at any depth: version control, and the command line's own files.
 pub const EXCLUDED_NAMES: &[&str] = &[".git", ".hg", ".svn", ".paasmaker"];
@@ -326,6 +327,12 @@ impl Walk<'_> {
             found => found.map_err(|errno| self.read_error(&relative, errno))?,
         };
         let file_type = FileType::from_raw_mode(found.st_mode);
+        if self.origin == Origin::Source
+            && file_type == FileType::RegularFile
+            && macos::is_metadata(&name, || first_bytes(parent, &name))
+        {
+            return Ok(None);
+        }
         let path = self.directory.join(&relative);
         let is_directory = file_type == FileType::Directory;
         let verdict = self.rules.verdict(&path, is_directory);
@@ -393,7 +400,7 @@ impl Walk<'_> {
             directory => directory.map_err(|errno| self.read_error(relative, errno))?,
         };
         Ok(Some(EntryKind::Directory {
-            mode: found.st_mode,
+            mode: macos::mode(found),
             modified: found.st_mtime,
             entries: self.list(&directory, relative)?,
         }))
@@ -410,6 +417,10 @@ impl Walk<'_> {
             // EINVAL: it is not a link any more.
             Err(errno) if is_gone(errno) || errno == Errno::INVAL => return Ok(None),
             target => target.map_err(|errno| self.read_error(relative, errno))?,
+        };
+        let target = match self.origin {
+            Origin::Source => macos::compose_target(parent, target),
+            Origin::Build => target,
         };
         self.count(relative, 0, target.as_bytes().len())?;
         Ok(Some(EntryKind::Link {
@@ -510,11 +521,16 @@ impl Walk<'_> {
 
 /// True if a file starts with [`PULLED_HEADER`], with any line ending. Packing reports unreadable files.
 fn is_pulled(parent: &OwnedFd, name: &OsStr) -> bool {
+    first_bytes::<{ PULLED_HEADER.len() }>(parent, name)
+        .is_some_and(|start| start.starts_with(PULLED_HEADER.trim_end().as_bytes()))
+}
+
+/// The beginning of a file; none if the file is shorter or unreadable.
+fn first_bytes<const COUNT: usize>(parent: &OwnedFd, name: &OsStr) -> Option<[u8; COUNT]> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let mut start = [0_u8; PULLED_HEADER.len()];
-    openat(parent, name, flags, Mode::empty())
-        .is_ok_and(|file| fs::File::from(file).read_exact(&mut start).is_ok())
-        && start.starts_with(PULLED_HEADER.trim_end().as_bytes())
+    let mut file = fs::File::from(openat(parent, name, flags, Mode::empty()).ok()?);
+    let mut start = [0_u8; COUNT];
+    file.read_exact(&mut start).ok().map(|()| start)
 }
 
 /// The names in a directory, in the order in which they are packed.
@@ -526,6 +542,7 @@ fn names(directory: &OwnedFd) -> Result<Vec<OsString>, Errno> {
             names.push(OsString::from_vec(name));
         }
     }
+    macos::compose_all(&mut names, |name| macos::inode(directory, name));
     names.sort_unstable();
     Ok(names)
 }

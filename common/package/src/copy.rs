@@ -10,12 +10,7 @@ use common::assignment::Subject;
 use host::set_owner;
 use rustix::fs::OFlags;
 
-/// The time of all files in a package of a source, and of files without a time: seconds since 1970.
-///
-/// Applications never see it, because [`copy_tree`] replaces it by the time of the deployment. Otherwise, browsers
-/// would cache a page for years because its file seems so old, and never request the next version. It is a day in
-/// 2001, because zip supports no time before 1980.
-pub(super) const NO_TIME: u64 = 1_000_000_000;
+use super::pack::NO_TIME;
 
 /// The time for files that have none. It is the same on every node, and later for a later version, so that browsers
 /// that ask for changes get them.

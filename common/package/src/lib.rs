@@ -10,19 +10,26 @@
 
 mod build_context;
 mod contents;
+#[cfg(target_os = "linux")]
 mod copy;
 mod error;
 mod git_ignored;
 mod left_out;
+mod limits;
+mod macos;
 mod pack;
 mod rules;
+#[cfg(target_os = "linux")]
 mod unpack;
 
 pub use build_context::BuildContext;
 pub use contents::{Contents, EXCLUDED_NAMES, Exemptions, PMIGNORE, PULLED_HEADER};
+#[cfg(target_os = "linux")]
 pub use copy::{copy_tree, time_of_deployment};
 pub use error::{LargeFile, PackError};
 pub use git_ignored::GitIgnored;
 pub use left_out::{Reason, SkippedFile};
+pub use limits::Limits;
 pub use pack::Packed;
-pub use unpack::{ImageTree, Limits, Owners, Summary, UnpackError, unpack};
+#[cfg(target_os = "linux")]
+pub use unpack::{ImageTree, Owners, Summary, UnpackError, unpack};

@@ -21,9 +21,15 @@ use tar::{Builder, EntryType, Header};
 use super::contents::{
     BLOCK_BYTES, Contents, Entry, EntryKind, Origin, is_gone, open_directory, padded, read_error,
 };
-use super::copy::NO_TIME;
 use super::error::PackError;
 use super::left_out::{Reason, SkippedFile};
+
+/// The time of all files in a package of a source, and of files without a time: seconds since 1970.
+///
+/// Applications never see it, because `copy_tree` replaces it by the time of the deployment. Otherwise, browsers
+/// would cache a page for years because its file seems so old, and never request the next version. It is a day in
+/// 2001, because zip supports no time before 1980.
+pub(super) const NO_TIME: u64 = 1_000_000_000;
 
 /// zstd's default level: 230 MB/s on one core. Higher levels reduce the size by only a few percent.
 const COMPRESSION_LEVEL: i32 = 3;

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use tar::{EntryType, Header};
 
-use super::super::copy::NO_TIME;
+use super::super::pack::NO_TIME;
 use super::stream::Stream;
 use super::{EntryMetadata, Limits, UnpackError};
 
