@@ -18,9 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::crash_point::CrashPoint;
 
-/// The default ports of instances: below Linux's ephemeral range, where outgoing connections could take a port first.
-pub const DEFAULT_PORTS: RangeInclusive<u16> = 20_000..=23_999;
-
 /// The node's default TTL; the pacemaker considers a node down after the same time.
 pub const DEFAULT_NODE_TTL: Span = Span::seconds(3);
 
@@ -210,7 +207,7 @@ impl Config {
             node_tags: BTreeMap::new(),
             max_builds: common::node::BuildCapacity::default().at_once,
             instance_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            ports: DEFAULT_PORTS,
+            ports: common::node_settings::DEFAULT_PORTS,
             shim_program,
             sandboxes: SandboxSettings::default(),
             client,

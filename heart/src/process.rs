@@ -2,7 +2,7 @@
 
 pub(crate) mod ending;
 pub(crate) mod environment;
-pub mod last_output;
+pub(crate) mod last_output;
 pub(crate) mod runs;
 pub(crate) mod script;
 pub mod shim;

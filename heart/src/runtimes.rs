@@ -398,19 +398,23 @@ fn toolchain_abilities(settings: &SandboxSettings) -> impl Iterator<Item = &'sta
         .chain(can_fetch.then(|| Capability::Toolchains.version()))
 }
 
-/// All runtimes of this release, with their version unless it depends on the node.
-pub fn built_in() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
-    runtimes().map(|runtime| match runtime.versions() {
-        Versions::Own(version) => (runtime.name(), Some(version)),
-        Versions::Installed(_) => (runtime.name(), None),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn clients_know_the_versions_of_all_runtimes() {
+        let offered = runtimes().map(|runtime| match runtime.versions() {
+            Versions::Own(version) => (runtime.name(), Some(version)),
+            Versions::Installed(_) => (runtime.name(), None),
+        });
+
+        let known = common::version_checks::built_in_runtimes();
+
+        assert_eq!(BTreeSet::from_iter(known), BTreeSet::from_iter(offered));
+    }
 
     #[test]
     fn each_runtime_is_declared_run_and_documented() {

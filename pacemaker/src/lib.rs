@@ -72,7 +72,6 @@ pub use crate::start::{Running, start};
 pub use crate::storage::blobs::JOB_LOG_MAX_BYTES;
 pub use crate::wall_clock::WallClock;
 pub use pacemaker_console::Manual;
-pub use pacemaker_core::check_spec;
 pub use pacemaker_core::command::JoinTokenRecord;
 pub use pacemaker_raft::identity::IdentityError;
 pub use pacemaker_raft::{LostMember, OpenError, ProposeError, RecoveryError, Survivor};

@@ -58,6 +58,3 @@ pub use settings::{
     DEFAULT_API_PORT, DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange,
     UserRange,
 };
-
-/// The version of this program, from `build.rs`.
-pub const VERSION: &str = env!("PM_VERSION");

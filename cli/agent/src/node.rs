@@ -249,7 +249,7 @@ impl Start<'_> {
             node_token: random_text()?,
             settings: initial.settings,
             ssh: self.plan.ssh,
-            version: crate::VERSION,
+            version: version::VERSION,
             manual: self.manual,
             wall_clock: pacemaker::WallClock::system(),
             crash_at: None,

@@ -107,7 +107,7 @@ impl NodePlan {
             advertised,
             instance_ports: settings
                 .instance_ports
-                .unwrap_or(PortRange(heart::config::DEFAULT_PORTS)),
+                .unwrap_or(PortRange(common::node_settings::DEFAULT_PORTS)),
             router: public(settings.router_port.unwrap_or(router::DEFAULT_PORT)),
             https: settings.router_https_port.map(public),
             ssh: settings.ssh_port.map(public),

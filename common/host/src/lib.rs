@@ -7,7 +7,9 @@ mod disk;
 mod error;
 mod file;
 mod interval;
+#[cfg(target_os = "linux")]
 mod listeners;
+#[cfg(target_os = "linux")]
 mod mount;
 pub mod port;
 mod random;
@@ -25,9 +27,11 @@ pub use file::{
     write_private,
 };
 pub use interval::{INTERVALS_VARIABLE, Interval};
+#[cfg(target_os = "linux")]
 pub use listeners::listeners_of;
+#[cfg(target_os = "linux")]
 pub use mount::check_mounted;
-pub use random::random_below;
+pub use random::{random_below, random_text};
 pub use removal::{remove_file_if_present, remove_if_present};
 pub use size::directory_size;
 pub use tasks::{
@@ -35,4 +39,4 @@ pub use tasks::{
     spawn, spawn_blocking, ticker,
 };
 pub use tcp::{TCP_ESTABLISHED, TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
-pub use terminal::printable;
+pub use terminal::{BINARY_LINE, printable, render_line};

@@ -5,6 +5,7 @@
 //! [`hostname`]).
 
 mod cached_file;
+#[cfg(target_os = "linux")]
 pub mod dialer;
 mod disk_key;
 pub mod dotenv;

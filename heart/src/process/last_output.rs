@@ -7,9 +7,9 @@
 use std::io;
 use std::path::Path;
 
-use anstream::adapter::strip_str;
 use common::instance::OUTPUT_TAIL_MAX_BYTES;
 use common::log_lines::complete_utf8_len;
+use host::{BINARY_LINE, render_line};
 
 use super::shim::log;
 
@@ -23,13 +23,6 @@ const LINE_MAX_BYTES: usize = OUTPUT_TAIL_MAX_BYTES / 2;
 
 /// Replaces the middle of a long line.
 const OMITTED: &str = " […] ";
-
-/// Replaces lines that are not text.
-const BINARY: &str = "(output that is not text)";
-
-/// A line is not text if it has at least this many invalid characters, and they are more than a quarter of the line.
-/// With fewer, it is probably a name in another encoding.
-const UNREADABLE_MIN: usize = 8;
 
 /// Between two lines that are not text, a fragment up to this length is not text either: its bytes look like letters
 /// by chance.
@@ -76,14 +69,14 @@ fn last_screen(output: &[u8]) -> String {
     let mut lines: Vec<String> = Vec::new();
     let mut budget = OUTPUT_TAIL_MAX_BYTES;
     for line in output.rsplit(|byte| *byte == b'\n') {
-        let line = shorten(render(line));
+        let line = shorten(render_line(line));
         let before = lines.last().map_or("", String::as_str);
-        if line == before && (line.is_empty() || line == BINARY) {
+        if line == before && (line.is_empty() || line == BINARY_LINE) {
             continue;
         }
-        if line == BINARY
+        if line == BINARY_LINE
             && let [.., after, fragment] = lines.as_slice()
-            && after == BINARY
+            && after == BINARY_LINE
             && fragment.chars().count() <= FRAGMENT_MAX_CHARACTERS
         {
             budget += fragment.len() + 1;
@@ -102,26 +95,6 @@ fn last_screen(output: &[u8]) -> String {
         text.push('\n');
     }
     text
-}
-
-/// The final state of a line on a terminal, without colors: a carriage return starts the line again.
-#[must_use]
-pub fn render(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(line);
-    let is_unreadable = |part: &str| {
-        let unreadable = part.matches(char::REPLACEMENT_CHARACTER).count();
-        unreadable >= UNREADABLE_MIN && unreadable * 4 > part.chars().count()
-    };
-    text.rsplit('\r')
-        .map(|part| {
-            if is_unreadable(part) {
-                BINARY.to_owned()
-            } else {
-                strip_str(part).to_string().trim_end().to_owned()
-            }
-        })
-        .find(|part| !part.is_empty())
-        .unwrap_or_default()
 }
 
 fn shorten(mut line: String) -> String {
@@ -235,7 +208,7 @@ mod tests {
             .map(|number| number.wrapping_mul(number).to_le_bytes()[1] | 0x80)
             .collect();
 
-        assert_eq!(after(&binary), format!("{BINARY}\n"));
+        assert_eq!(after(&binary), format!("{BINARY_LINE}\n"));
         let mixed = [
             b"ahead of it\n".as_slice(),
             &[0xff; 5_000],
@@ -243,11 +216,11 @@ mod tests {
         ];
         assert_eq!(
             after(&mixed.concat()).lines().collect::<Vec<_>>(),
-            ["ahead of it", BINARY, "after it"]
+            ["ahead of it", BINARY_LINE, "after it"]
         );
         assert_eq!(after(b"nicht verf\xfcgbar\n"), "nicht verf\u{fffd}gbar\n");
         let chunks = [[0xff; 60].as_slice(), b"\nu16Q\n"].concat().repeat(500);
         let chunks = after(&[&chunks, b"fatal: bad key".as_slice()].concat());
-        assert_eq!(chunks, format!("{BINARY}\nu16Q\nfatal: bad key\n"));
+        assert_eq!(chunks, format!("{BINARY_LINE}\nu16Q\nfatal: bad key\n"));
     }
 }

@@ -9,8 +9,14 @@
 //! It retries only what is safe: a change has an `Idempotency-Key` if the caller passes one, and a change without it
 //! may take effect twice.
 
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(unused, reason = "nodes run only on Linux")
+)]
+
 mod applications;
 mod clocks;
+#[cfg(target_os = "linux")]
 mod connections;
 mod crons;
 mod endpoints;
@@ -24,12 +30,13 @@ mod relay;
 mod removal;
 mod transport;
 mod users;
+#[cfg(target_os = "linux")]
 mod waker;
 
-use node::dialer::Dialer;
 use node::tls::Tls;
 
 pub use crate::clocks::Comparison;
+#[cfg(target_os = "linux")]
 pub use crate::connections::Connections;
 pub use crate::endpoints::{Input, ResponseForm};
 pub use crate::error::Error;
@@ -42,6 +49,7 @@ pub use crate::relay::Relay;
 pub use crate::removal::Removal;
 pub use crate::transport::ROUTER_ANSWERED;
 use crate::transport::Transport;
+#[cfg(target_os = "linux")]
 pub use crate::waker::Waker;
 
 /// A connection to a cluster. Clones share their connections.
@@ -107,7 +115,8 @@ impl Client {
 
     /// Wakes instances with this client's credentials.
     #[must_use]
-    pub fn waker(&self, dialer: Dialer) -> Waker {
+    #[cfg(target_os = "linux")]
+    pub fn waker(&self, dialer: node::dialer::Dialer) -> Waker {
         self.transport.waker(dialer)
     }
 

@@ -119,6 +119,7 @@ impl Transport {
         })
     }
 
+    #[cfg(target_os = "linux")]
     pub(crate) fn waker(&self, dialer: node::dialer::Dialer) -> crate::Waker {
         crate::Waker {
             connections: crate::Connections::new(self.http.tls()).with_dialer(dialer),

@@ -42,10 +42,10 @@ use tokio_util::sync::CancellationToken;
 use tower_http::compression::CompressionLayer;
 
 pub use crate::api_calls::LocalRead;
-pub use crate::pages::manual::Manual;
 pub use crate::problems::Problems;
 pub use crate::tails::Tails;
 pub use crate::tickets::Tickets;
+pub use common::manual::Manual;
 
 /// What the pages need from their pacemaker.
 pub struct Console {

@@ -40,7 +40,6 @@ pub mod weights;
 
 pub use self::addresses::Addresses;
 pub(crate) use self::auto_rollback::plan_rollback;
-pub use self::checks::check_spec;
 pub(crate) use self::checks::{check_busy, check_idle};
 pub use self::deploy::Deployed;
 pub use self::packages::no_package;

@@ -55,6 +55,5 @@ mod toolchains;
 mod transition;
 pub mod users;
 
-pub use crate::applications::check_spec;
 pub use crate::plan::{Planner, next_deadline, plan};
 pub use crate::state::State;

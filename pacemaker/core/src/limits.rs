@@ -1,6 +1,7 @@
 //! The limits of the state. Every count has one, with its reason.
 
 use common::time::Span;
+pub use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
 
 /// Workspaces are created by people, a few per team.
 pub const WORKSPACES_MAX: usize = 1_000;
@@ -43,14 +44,8 @@ pub const APPLICATIONS_MAX: usize = 10_000;
 pub const VERSIONS_PER_APPLICATION_MAX: usize = 20;
 /// Stopped versions that stay installed on nodes: those that a user might start again.
 pub const REGISTERED_VERSIONS_KEPT: usize = 3;
-/// Instance types of one version: far more than any real manifest has, and few enough for one plan.
-pub const INSTANCE_TYPES_MAX: usize = 100;
-/// Instances of one type, so that a typing error cannot fill a cluster.
-pub const INSTANCES_PER_TYPE_MAX: u32 = 1_000;
 /// Instances of a cell, which is designed for this number.
 pub const INSTANCES_MAX: usize = 100_000;
-/// Hostnames in one version's manifest.
-pub const HOSTNAMES_PER_VERSION_MAX: usize = 200;
 /// Packages. The garbage collector removes those that no version needs.
 pub const PACKAGES_MAX: usize = 100_000;
 /// How long a package that no version needs is kept: from an upload until its deployment, even if the pacemakers are
@@ -134,8 +129,6 @@ pub const BUILD_TIMEOUT: Span = Span::seconds(30 * 60);
 /// Actions in one tick. One log entry stays far below a megabyte, and the first observations of a large cluster are
 /// spread over several.
 pub const ACTIONS_PER_TICK_MAX: usize = 256;
-/// Web crons of one version, over all its instance types: ten times as many as any real version has.
-pub const CRONS_PER_VERSION_MAX: usize = 1_000;
 /// Web crons of one application, including those that only older versions have. Their history, and whether they are
 /// suspended, is kept with such a version.
 pub const CRONS_PER_APPLICATION_MAX: usize = 2_000;

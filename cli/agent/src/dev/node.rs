@@ -195,7 +195,7 @@ impl Start<'_> {
                 .settings
                 .ssh_port
                 .map(|port| SocketAddr::new(self.api.ip(), port)),
-            version: crate::VERSION,
+            version: version::VERSION,
             manual: self.settings.manual,
             ..pacemaker::Config::standalone(self.data.role("pacemaker"), self.api)
         };

@@ -141,9 +141,11 @@ pub(crate) fn plain_pool() -> Result<reqwest::Client, Error> {
 }
 
 fn settings(tcp_timeout: Duration) -> ClientBuilder {
-    reqwest::Client::builder()
+    let builder = reqwest::Client::builder();
+    #[cfg(target_os = "linux")]
+    let builder = builder.tcp_user_timeout(tcp_timeout);
+    builder
         .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_user_timeout(tcp_timeout)
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         // Few systems resolve names below `localhost` to themselves (RFC 6761). The port comes from the URL.

@@ -17,40 +17,6 @@ use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::page::{Page, Section, page};
 
-/// The path in the repository and the contents of each file of the manual.
-#[derive(Clone, Copy, Default)]
-pub struct Manual(pub &'static [(&'static str, &'static [u8])]);
-
-impl Manual {
-    /// The paths and texts of the pages for users, with the README first.
-    pub fn pages(self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let is_for_users =
-            |path: &str| path.ends_with(".md") && !path.starts_with("docs/development/");
-        let pages = self.0.iter().filter(move |(path, _)| is_for_users(path));
-        let mut pages: Vec<_> = pages
-            .filter_map(|(path, bytes)| Some((*path, str::from_utf8(bytes).ok()?)))
-            .collect();
-        pages.sort_unstable();
-        pages.into_iter()
-    }
-
-    /// All of these pages as one text, for language models.
-    fn text(self) -> String {
-        let pages = self
-            .pages()
-            .map(|(path, text)| format!("{text}\n(End of {path})\n\n"));
-        pages.collect()
-    }
-
-    fn file(self, path: &str) -> PageResult<&'static [u8]> {
-        let found = self.0.iter().find(|(known, _)| *known == path);
-        let bytes = found.map(|(_, bytes)| *bytes);
-        bytes.ok_or_else(Refusal::no_such_page)
-    }
-}
-
-common::debug_fields!(Manual);
-
 /// The list of all pages.
 const CONTENTS: &str = "/manual/docs/README.md";
 
@@ -60,6 +26,7 @@ const MOVED: &str = include_str!("manual/moved.txt");
 pub(super) fn routes() -> Router<Arc<Console>> {
     let image = async |visitor: Visitor, Path(name): Path<String>| {
         let bytes = visitor.console.manual.file(&format!("docs/images/{name}"));
+        let bytes = bytes.ok_or_else(Refusal::no_such_page);
         bytes.map(|bytes| ([(CONTENT_TYPE, "image/png")], bytes))
     };
     Router::new()
@@ -76,7 +43,8 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
     if let Some(page) = moved(&path) {
         return Ok(page);
     }
-    let text = String::from_utf8_lossy(visitor.console.manual.file(&path)?);
+    let bytes = visitor.console.manual.file(&path);
+    let text = String::from_utf8_lossy(bytes.ok_or_else(Refusal::no_such_page)?);
     let title = text.lines().next().unwrap_or_default();
     let page = Page::new(Section::Manual, title.trim_start_matches("# "));
     Ok(page.fixed(html! {

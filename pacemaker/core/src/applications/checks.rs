@@ -1,17 +1,13 @@
 //! Checks of requests about an application, made before anything changes.
 
-use std::collections::BTreeSet;
-
 use common::api::definitions::Stopped;
 use common::application::VersionSpec;
-use common::id::{ApplicationId, InstanceTypeName};
+use common::id::ApplicationId;
 use common::secret::Secret;
+use common::version_checks::SpecError;
 
 use super::deploy::is_removable;
-use crate::limits::{
-    CRON_KEY_DIGITS, CRONS_MAX, CRONS_PER_VERSION_MAX, HOSTNAMES_PER_VERSION_MAX,
-    INSTANCE_TYPES_MAX, INSTANCES_MAX, INSTANCES_PER_TYPE_MAX, VERSIONS_PER_APPLICATION_MAX,
-};
+use crate::limits::{CRON_KEY_DIGITS, CRONS_MAX, INSTANCES_MAX, VERSIONS_PER_APPLICATION_MAX};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
@@ -133,54 +129,15 @@ pub(crate) fn version_state(
     ))
 }
 
-/// Refuses a version that exceeds a limit of the state.
-///
-/// # Errors
-/// Names the limit.
-pub fn check_spec(spec: &VersionSpec) -> Result<(), Rejection> {
-    let count = spec.instance_types.len();
-    if count == 0 || count > INSTANCE_TYPES_MAX {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-            "a release has 1 to {INSTANCE_TYPES_MAX} instance types, not {count}"
-        )));
+impl From<SpecError> for Rejection {
+    fn from(error: SpecError) -> Self {
+        let code = if matches!(error, SpecError::DuplicateType(_)) {
+            RejectionCode::Invalid
+        } else {
+            RejectionCode::LimitExceeded
+        };
+        code.with(error.to_string())
     }
-    let hostnames = spec
-        .instance_types
-        .iter()
-        .map(|instance_type| instance_type.hostnames.len())
-        .fold(0_usize, usize::saturating_add);
-    if hostnames > HOSTNAMES_PER_VERSION_MAX {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-            "a release has at most {HOSTNAMES_PER_VERSION_MAX} hostnames, not {hostnames}"
-        )));
-    }
-    let crons = crons_of(spec);
-    if crons > CRONS_PER_VERSION_MAX {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-            "a release has at most {CRONS_PER_VERSION_MAX} crons, not {crons}"
-        )));
-    }
-    let mut names = BTreeSet::new();
-    for instance_type in &spec.instance_types {
-        if !names.insert(instance_type.name.as_str().to_ascii_lowercase()) {
-            return Err(RejectionCode::Invalid.with(format!(
-                "the release has two instance types named `{}`",
-                instance_type.name
-            )));
-        }
-        check_quantity(&instance_type.name, instance_type.quantity)?;
-    }
-    Ok(())
-}
-
-pub(crate) fn check_quantity(name: &InstanceTypeName, quantity: u32) -> Result<(), Rejection> {
-    if quantity > INSTANCES_PER_TYPE_MAX {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-                "`{name}` cannot have {quantity} instances: the limit for one type is {INSTANCES_PER_TYPE_MAX}"
-            ),
-        ));
-    }
-    Ok(())
 }
 
 /// Without a key, requests of crons are not signed. With a malformed one, the error would go unnoticed.
@@ -195,13 +152,6 @@ pub(crate) fn check_cron_key(key: Option<&Secret>) -> Result<(), Rejection> {
     Err(RejectionCode::Invalid.with(format!(
         "the key that signs requests of crons must have {CRON_KEY_DIGITS} hexadecimal digits"
     )))
-}
-
-pub(crate) fn crons_of(spec: &VersionSpec) -> usize {
-    spec.instance_types
-        .iter()
-        .map(|instance_type| instance_type.crons.len())
-        .fold(0, usize::saturating_add)
 }
 
 pub(crate) fn instances_of(spec: &VersionSpec) -> u32 {

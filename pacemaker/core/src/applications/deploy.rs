@@ -16,11 +16,10 @@ use common::revision::Revision;
 use common::secret::Secret;
 use common::settings::VariableName;
 use common::toolchain::ToolSpec;
+use common::version_checks::{check_spec, crons_of};
 use serde::{Deserialize, Serialize};
 
-use super::checks::{
-    check_cron_key, check_idle, check_spec, check_version_limit, crons_of, instances_of,
-};
+use super::checks::{check_cron_key, check_idle, check_version_limit, instances_of};
 use super::claims::check_claims;
 use super::features::version_feature;
 use super::packages::no_package;

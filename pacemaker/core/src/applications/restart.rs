@@ -9,9 +9,10 @@ use common::api::VersionState;
 use common::id::{ApplicationId, VersionId, VersionNumber};
 use common::job::{JobKind, StepName};
 use common::protocol::Feature;
+use common::version_checks::crons_of;
 use serde::{Deserialize, Serialize};
 
-use super::checks::{check_idle, check_version_limit, crons_of, wanted_instances};
+use super::checks::{check_idle, check_version_limit, wanted_instances};
 use super::claims::check_claims;
 use crate::jobs::switching_steps;
 use crate::log_command::{AuditMessage, LogCommand};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
 use common::protocol::Feature;
+use common::version_checks::check_quantity;
 use serde::{Deserialize, Serialize};
 
-use super::checks::check_quantity;
 use crate::cluster::VersionPlacement;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
