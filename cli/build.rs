@@ -1,4 +1,4 @@
-//! Lists the files of the manual and of the catalog, so that a new page or recipe need not be registered.
+//! Lists the files of the manual, so that a new page need not be registered.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
@@ -10,11 +10,12 @@ fn main() -> io::Result<()> {
             .ok_or(io::ErrorKind::NotFound)
     };
     // The tests start `pm` thousands of times. At a fixed address, it need not relocate 600,000 pointers each time.
-    if variable("PROFILE")? == Path::new("debug") {
+    if variable("PROFILE")? == Path::new("debug")
+        && variable("CARGO_CFG_TARGET_OS")? == Path::new("linux")
+    {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
-    fs::write(variable("OUT_DIR")?.join("catalog.rs"), catalog(&root)?)?;
     let mut paths = vec![PathBuf::from("README.md")];
     let mut directories = vec![PathBuf::from("docs")];
     while let Some(directory) = directories.pop() {
@@ -41,20 +42,4 @@ fn main() -> io::Result<()> {
         variable("OUT_DIR")?.join("manual.rs"),
         format!("&[{entries}]"),
     )
-}
-
-/// The expression for the texts of all recipes.
-fn catalog(root: &Path) -> io::Result<String> {
-    println!("cargo::rerun-if-changed=../manifests/catalog");
-    let mut entries = Vec::new();
-    for entry in fs::read_dir(root.join("manifests/catalog"))? {
-        let name = entry?.file_name();
-        if Path::new(&name).extension().is_some_and(|end| end == "yml") {
-            entries.push(format!(
-                "include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/../manifests/catalog/\", {name:?})),"
-            ));
-        }
-    }
-    entries.sort();
-    Ok(format!("&[{}]", entries.concat()))
 }

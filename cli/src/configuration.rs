@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 
 use agent::{NodeSettings, NodeTag};
 use clap::{Arg, ArgAction, Args as _, Command, FromArgMatches as _};
+use client::error::{CommandError, CommandResult, code};
+use client::terminal::progress::write_stderr;
 use common::manifest::{Fault, Setting, SettingValue};
 
 use self::flags::{ConfigurationArguments, NodeArguments};
-use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::progress::write_stderr;
 
 /// The default locations; the first file that exists is read.
 const DEFAULT_PATHS: [&str; 2] = [

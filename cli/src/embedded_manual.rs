@@ -1,5 +1,6 @@
 //! The manual that the console serves. It is embedded in the last crate, so that editing a page recompiles no other.
 
+use common::manual::Manual;
+
 /// The files that `build.rs` has found.
-pub(crate) static MANUAL: pacemaker::Manual =
-    pacemaker::Manual(include!(concat!(env!("OUT_DIR"), "/manual.rs")));
+pub(crate) static MANUAL: Manual = Manual(include!(concat!(env!("OUT_DIR"), "/manual.rs")));

@@ -3,7 +3,7 @@
 //! The arguments of a verb are in its own file. Secrets are never arguments, because every user of the machine can read
 //! those.
 
-mod help;
+pub mod help;
 mod inference;
 pub(crate) mod other_platforms;
 mod review;
@@ -12,21 +12,23 @@ mod tests;
 mod variable;
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    agent, audit, cert, cluster, completions, console, cron, definitions, delete, deploy, dev,
-    domain, env, git, init, install, job, keep, log_drain, login, logs, machine, man_pages, new,
-    node, notify, offer, open, promote, protect, publish, registry, release, repository, restart,
-    rollback, route, rules, run, runtime, scale, service, set, status, token, top, up, usage, user,
-    validate, what_if, why, workspace,
+    audit, cert, cluster, completions, console, cron, definitions, delete, deploy, domain, env,
+    git, init, install, job, keep, log_drain, login, logs, man_pages, new, node, notify, offer,
+    open, promote, protect, publish, registry, release, repository, restart, rollback, route,
+    rules, run, runtime, scale, service, set, status, token, top, up, usage, user, validate,
+    what_if, why, workspace,
 };
 use crate::connection::access::GlobalArguments;
 use crate::connection::{Connection, access};
 use crate::error::{CommandError, CommandResult};
 use crate::mcp;
+use crate::program::{RUN_ON_SERVER, ServerArguments, ServerVerb, server};
 use crate::terminal::output::Output;
 
 pub(crate) use inference::IncompleteLine;
@@ -43,8 +45,8 @@ following work that continues in the cluster.";
 
 /// Paasmaker: deploy and run applications on your own machines.
 #[derive(Debug, Parser)]
-#[command(name = "pm", version = ::agent::VERSION, after_help = AFTER_HELP, propagate_version = false)]
-pub(crate) struct Arguments {
+#[command(name = "pm", version = version::VERSION, after_help = AFTER_HELP, propagate_version = false)]
+pub struct Arguments {
     #[command(flatten)]
     pub(crate) global: GlobalArguments,
     #[command(subcommand)]
@@ -53,12 +55,12 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     /// The verbs as the help shows them.
-    fn definition() -> clap::Command {
+    pub fn definition() -> clap::Command {
         help::arrange(review::add_flags(Self::command()))
     }
 
     /// Parses the command line and the environment variables.
-    pub(crate) fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+    pub fn read(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words: Vec<OsString> = words.into_iter().collect();
         let error = match Self::parse_exactly(&words) {
             Err(error) if error.use_stderr() => error,
@@ -117,13 +119,13 @@ impl Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Run a development cluster on this machine, in the foreground.
-    Dev(dev::DevArguments),
+    Dev(ServerArguments),
     /// Install a cluster on servers over SSH, or on this one, and log in to it.
     Up(up::UpArguments),
     /// Run this machine as a node of a cluster, in the foreground.
     ///
     /// Let a supervisor such as systemd keep it running.
-    Agent(Box<agent::AgentArguments>),
+    Agent(ServerArguments),
     /// Log in to a cluster, and use it from now on.
     Login(login::LoginArguments),
     /// Log out of the cluster, and forget it.
@@ -277,7 +279,7 @@ pub(crate) enum Verb {
     ManPages(man_pages::ManPagesArguments),
     /// Carry out a step of `pm up` or `pm cluster upgrade` on this machine.
     #[command(hide = true)]
-    Machine,
+    Machine(ServerArguments),
 }
 
 /// Runs a verb.
@@ -286,10 +288,10 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
     let global = &global;
     let output = Output::new(global.format);
     match verb {
-        Verb::Dev(verb) => dev::run(&verb, global),
+        Verb::Dev(verb) => verb.run(ServerVerb::Dev, global),
         Verb::Up(verb) => wait(up::run(&verb, global)),
-        Verb::Machine => wait(machine::run(global)),
-        Verb::Agent(verb) => agent::run(*verb, output),
+        Verb::Machine(verb) => verb.run(ServerVerb::Machine, global),
+        Verb::Agent(verb) => verb.run(ServerVerb::Agent, global),
         Verb::Login(verb) => wait(login::run(&verb, global)),
         Verb::Logout => with_connection(global, &(), async |cluster, ()| login::end(cluster).await),
         Verb::Init(verb) => init::run(&verb, output),
@@ -315,16 +317,16 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Keep(verb) => with_connection(global, &verb, keep::run),
         Verb::Protect(verb) => match &verb.data_dir {
             Some(path) => {
-                wait(async { protect::run(&Connection::for_node(path, global)?, &verb).await })
+                wait(async { protect::run(&connect_to_node(path, global)?, &verb).await })
             }
             None => with_connection(global, &verb, protect::run),
         },
         Verb::Mcp { skill: true } => output.bytes(mcp::SKILL.as_bytes()),
         Verb::Mcp { skill: false } => wait(mcp::serve(global, Arguments::definition())),
         Verb::Git(verb) => wait(git::run(&verb, global)),
-        Verb::Service(service::ServiceVerb::Client(verb)) => Ok(service_tools::run(&verb)?),
+        Verb::Service(service::ServiceVerb::Client(verb)) => verb.run(ServerVerb::Client, global),
         Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {
-            service::force_primary(&verb, output)
+            verb.run(ServerVerb::ForcePrimary, global)
         }
         Verb::Service(verb) => with_connection(global, &verb, service::run),
         Verb::Offer(verb) => with_connection(global, &verb, offer::run),
@@ -356,17 +358,13 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Notify(verb) => with_connection(global, &verb, notify::run),
         Verb::User(verb) => with_connection(global, &verb, user::run),
         Verb::Token(verb) => match verb.data_dir() {
-            Some(path) => {
-                wait(async { token::run(&Connection::for_node(path, global)?, &verb).await })
-            }
+            Some(path) => wait(async { token::run(&connect_to_node(path, global)?, &verb).await }),
             None => with_connection(global, &verb, token::run),
         },
         Verb::Audit(verb) => with_connection(global, &verb, audit::run),
         Verb::Workspace(verb) => with_connection(global, &verb, workspace::run),
-        Verb::Cluster(cluster::ClusterVerb::Init(verb)) => cluster::init::run(&verb, output),
-        Verb::Cluster(cluster::ClusterVerb::Recover(verb)) => {
-            wait(cluster::recover::run(&verb, output))
-        }
+        Verb::Cluster(cluster::ClusterVerb::Init(verb)) => verb.run(ServerVerb::Init, global),
+        Verb::Cluster(cluster::ClusterVerb::Recover(verb)) => verb.run(ServerVerb::Recover, global),
         Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
             with_connection(global, &verb, up::upgrade::run)
         }
@@ -377,11 +375,8 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
             wait(up::uninstall::run(&verb, global))
         }
         Verb::Cluster(cluster::ClusterVerb::Backup(ref verb)) if let Some(source) = &verb.check => {
-            wait(cluster::backup::check::run(
-                source,
-                verb.save.as_deref(),
-                output,
-            ))
+            let server = server("check the backup of the cluster", RUN_ON_SERVER)?;
+            (server.rehearse_restore)(source, verb.save.as_deref(), output)
         }
         Verb::Cluster(verb) => with_connection(global, &verb, cluster::run),
         Verb::WhatIf(verb) => with_connection(global, &verb, what_if::run),
@@ -407,8 +402,12 @@ pub(crate) fn with_connection<T>(
     })
 }
 
+fn connect_to_node(data_dir: &Path, global: &GlobalArguments) -> CommandResult<Connection> {
+    (server("use the data directory of a node", RUN_ON_SERVER)?.connect_to_node)(data_dir, global)
+}
+
 /// Runs a verb on one thread, which is enough to wait for the cluster.
-fn wait<T>(verb: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
+pub fn wait<T>(verb: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
     host::single_threaded_runtime()
         .map_err(|error| CommandError::file("start the runtime", &error))?
         .block_on(verb)

@@ -1,7 +1,7 @@
 //! How a verb connects to the cluster: URL, token and workspace.
 
-pub(crate) mod access;
-pub(crate) mod credentials;
+pub mod access;
+pub mod credentials;
 pub(crate) mod follow;
 pub(crate) mod last_output;
 pub(crate) mod new_application;
@@ -10,10 +10,8 @@ pub(crate) mod review;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::path::Path;
 use std::sync::Mutex;
 
-use agent::random_text;
 use common::api::cluster::PROTOCOL;
 use common::api::{
     ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery,
@@ -23,13 +21,14 @@ use common::node::Node;
 use common::plan::PlanItem;
 use common::protocol::Feature;
 use common::workspace::Workspace;
-use node::tls::Tls;
+use node::tls::{NodeIdentity, Tls};
 use pacemaker_client::{Client, ResponseForm};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::connection::access::{Access, GlobalArguments};
 use crate::error::{CommandError, CommandResult, code};
+use crate::system::random_text;
 use crate::terminal::output::{Format, Output};
 use crate::terminal::progress::Progress;
 use crate::terminal::session;
@@ -41,17 +40,17 @@ const WORKSPACES_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Everything that a verb needs to talk to the cluster and to the user.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// The client of the cluster.
-    pub(crate) client: Client,
+    pub client: Client,
     /// Its URL, for messages.
-    pub(crate) url: String,
+    pub url: String,
     /// The workspace of the applications.
-    pub(crate) workspace: WorkspaceStub,
+    pub workspace: WorkspaceStub,
     /// Where results go.
-    pub(crate) output: Output,
+    pub output: Output,
     /// Where progress goes.
-    pub(crate) progress: Progress,
+    pub progress: Progress,
     /// The treatment of comparisons.
     pub(crate) review: review::Review,
     /// The value of `--confirms`, until the change that it is for has begun.
@@ -88,13 +87,15 @@ impl Connection {
     }
 
     /// A connection to the agent of this machine, authenticated as its node.
-    pub(crate) fn for_node(data_dir: &Path, global: &GlobalArguments) -> CommandResult<Self> {
-        let (identity, addresses) = agent::running_node(data_dir)?;
+    pub fn for_node(
+        identity: NodeIdentity,
+        url: String,
+        global: &GlobalArguments,
+    ) -> CommandResult<Self> {
         let failed = |error: &dyn std::error::Error| {
             CommandError::failed("show the node's certificate", host::error_chain(error))
         };
         let tls = Tls::new(identity).map_err(|error| failed(&error))?;
-        let url = addresses.api;
         let client = Client::with_tls(std::slice::from_ref(&url), &tls);
         let output = Output::new(global.format);
         Ok(Self {
@@ -109,11 +110,7 @@ impl Connection {
     }
 
     /// A connection to a known cluster.
-    pub(crate) fn to(
-        access: Access,
-        workspace: WorkspaceStub,
-        output: Output,
-    ) -> CommandResult<Self> {
+    pub fn to(access: Access, workspace: WorkspaceStub, output: Output) -> CommandResult<Self> {
         Ok(Self {
             client: if output.is_json() && !session::is_mcp() {
                 access.client()?
@@ -140,7 +137,7 @@ impl Connection {
             .and_then(|cluster| cluster.public_api);
         let used = self.client.last_endpoint();
         let address = used
-            .parse::<agent::Endpoint>()
+            .parse::<common::node_settings::Endpoint>()
             .ok()
             .and_then(|endpoint| endpoint.host.parse().ok());
         public
@@ -166,7 +163,7 @@ impl Connection {
     }
 
     /// Describes an error of the API while `action` something.
-    pub(crate) fn failed(
+    pub fn failed(
         &self,
         action: impl Into<String>,
     ) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
@@ -184,12 +181,12 @@ impl Connection {
     }
 
     /// Prints a line of progress.
-    pub(crate) fn inform(&self, text: &str) {
+    pub fn inform(&self, text: &str) {
         self.progress.line(text);
     }
 
     /// Prints a warning.
-    pub(crate) fn warn(&self, text: impl Into<String>) {
+    pub fn warn(&self, text: impl Into<String>) {
         self.progress.item(&PlanItem::warning(text));
     }
 

@@ -4,7 +4,6 @@
 //! decided elsewhere.
 
 mod cause;
-mod node;
 mod passwords;
 
 use std::fmt::Write as _;
@@ -21,77 +20,79 @@ use host::{error_chain, printable};
 use pacemaker_client::ROUTER_ANSWERED;
 use serde::Serialize;
 
-pub(crate) use cause::cause_of;
+pub use cause::cause_of;
 pub(crate) use passwords::{mask_strings, mask_url_passwords};
 
 /// The lines of output that are shown with an error, so that everything fits on a screen.
 const OUTPUT_LINES_SHOWN: usize = 20;
 
 /// Codes of failures that are not problems reported by the API.
-pub(crate) mod code {
+pub mod code {
     /// The command line is invalid.
-    pub(crate) const USAGE: &str = "usage";
+    pub const USAGE: &str = "usage";
     /// No pacemaker can be reached.
-    pub(crate) const UNREACHABLE: &str = "unreachable";
+    pub const UNREACHABLE: &str = "unreachable";
     /// The user is not logged in.
-    pub(crate) const NOT_LOGGED_IN: &str = "not_logged_in";
+    pub const NOT_LOGGED_IN: &str = "not_logged_in";
     /// This machine has not joined a cluster.
-    pub(crate) const NOT_JOINED: &str = "not_joined";
+    pub const NOT_JOINED: &str = "not_joined";
     /// The join token is invalid.
-    pub(crate) const TOKEN_INVALID: &str = "token_invalid";
+    pub const TOKEN_INVALID: &str = "token_invalid";
     /// The address belongs to another cluster than expected.
-    pub(crate) const OTHER_CLUSTER: &str = "other_cluster";
+    pub const OTHER_CLUSTER: &str = "other_cluster";
     /// The configuration file or a setting is invalid.
-    pub(crate) const CONFIGURATION_INVALID: &str = "configuration_invalid";
+    pub const CONFIGURATION_INVALID: &str = "configuration_invalid";
     /// The manifest has faults.
-    pub(crate) const MANIFEST_INVALID: &str = "manifest_invalid";
+    pub const MANIFEST_INVALID: &str = "manifest_invalid";
     /// A file could not be read or written.
-    pub(crate) const FILE: &str = "file";
+    pub const FILE: &str = "file";
     /// A project needs variables that only its user knows.
-    pub(crate) const VARIABLES_MISSING: &str = "variables_missing";
+    pub const VARIABLES_MISSING: &str = "variables_missing";
     /// The job failed.
-    pub(crate) const JOB_FAILED: &str = "job_failed";
+    pub const JOB_FAILED: &str = "job_failed";
     /// A run of a cron did not succeed.
-    pub(crate) const CRON_FAILED: &str = "cron_failed";
+    pub const CRON_FAILED: &str = "cron_failed";
     /// The commit is already current.
-    pub(crate) const UNCHANGED: &str = "unchanged";
+    pub const UNCHANGED: &str = "unchanged";
     /// A change that cannot be undone was not confirmed.
-    pub(crate) const NOT_CONFIRMED: &str = "not_confirmed";
+    pub const NOT_CONFIRMED: &str = "not_confirmed";
     /// The cluster has problems.
-    pub(crate) const PROBLEMS: &str = "problems";
+    pub const PROBLEMS: &str = "problems";
     /// The user pressed Ctrl-C.
-    pub(crate) const INTERRUPTED: &str = "interrupted";
+    pub const INTERRUPTED: &str = "interrupted";
     /// A user aborted the job.
-    pub(crate) const JOB_ABORTED: &str = "job_aborted";
+    pub const JOB_ABORTED: &str = "job_aborted";
     /// The name does not exist.
-    pub(crate) const NOT_FOUND: &str = "not_found";
+    pub const NOT_FOUND: &str = "not_found";
     /// A port or a directory is in use.
-    pub(crate) const IN_USE: &str = "in_use";
+    pub const IN_USE: &str = "in_use";
+    /// The verb needs a part of `pm` that the client alone does not have.
+    pub const NEEDS_LINUX: &str = "needs_linux";
     /// Anything else.
-    pub(crate) const FAILED: &str = "failed";
+    pub const FAILED: &str = "failed";
 }
 
 /// The result of a verb, or of one of its steps.
-pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
+pub type CommandResult<T = ()> = Result<T, CommandError>;
 
 /// An error of a verb. It is boxed to keep `Result` small.
 #[derive(Clone, Debug)]
-pub(crate) struct CommandError(Box<ErrorDetails>);
+pub struct CommandError(Box<ErrorDetails>);
 
 /// Everything known about an error.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct ErrorDetails {
+pub struct ErrorDetails {
     /// A stable code, for programs.
-    pub(crate) code: String,
+    pub code: String,
     /// What was tried: completes "could not …".
     #[serde(rename = "doing")]
-    pub(crate) action: String,
+    pub action: String,
     /// Why it failed, in sentences.
     #[serde(rename = "why")]
-    pub(crate) reason: String,
+    pub reason: String,
     /// What to do next.
-    pub(crate) next: Option<String>,
+    pub next: Option<String>,
     /// The last lines that the failed program printed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) output: String,
@@ -103,7 +104,7 @@ pub(crate) struct ErrorDetails {
     pub(crate) faults: Vec<Fault>,
     /// The faults as text, each with its line of the file.
     #[serde(skip)]
-    pub(crate) rendered: String,
+    pub rendered: String,
     /// The job that failed.
     pub(crate) job: Option<JobId>,
     /// The failure of that job.
@@ -129,17 +130,17 @@ const EXIT_PROBLEMS: u8 = 3;
 
 impl CommandError {
     /// An error without a more specific code.
-    pub(crate) fn failed(action: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub fn failed(action: impl Into<String>, reason: impl Into<String>) -> Self {
         Self::new(code::FAILED, action, reason)
     }
 
     /// An error in the arguments.
-    pub(crate) fn usage(action: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub fn usage(action: impl Into<String>, reason: impl Into<String>) -> Self {
         Self::new(code::USAGE, action, reason)
     }
 
     /// An error without advice.
-    pub(crate) fn new(code: &str, action: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub fn new(code: &str, action: impl Into<String>, reason: impl Into<String>) -> Self {
         Self(Box::new(ErrorDetails {
             code: code.to_owned(),
             action: action.into(),
@@ -150,7 +151,7 @@ impl CommandError {
     }
 
     /// The request succeeded, but its result, which has been printed, shows problems.
-    pub(crate) fn problems_found() -> Self {
+    pub fn problems_found() -> Self {
         let mut error = Self::new(code::PROBLEMS, "find everything well", "there are problems")
             .exit_code(EXIT_PROBLEMS);
         error.is_reported = true;
@@ -166,12 +167,12 @@ impl CommandError {
     }
 
     /// A failure to read or write something on this machine.
-    pub(crate) fn file(action: impl Into<String>, error: &io::Error) -> Self {
+    pub fn file(action: impl Into<String>, error: &io::Error) -> Self {
         Self::new(code::FILE, action, cause::reason(error))
     }
 
     /// One of our own files was changed by someone else.
-    pub(crate) fn damaged(action: impl Into<String>, error: &serde_json::Error) -> Self {
+    pub fn damaged(action: impl Into<String>, error: &serde_json::Error) -> Self {
         let reason = format!(
             "the file is damaged on line {}: pm did not write this",
             error.line()
@@ -180,7 +181,7 @@ impl CommandError {
     }
 
     /// The faults of a file that a person wrote, each with its line of `text`.
-    pub(crate) fn faults(
+    pub fn faults(
         code: &str,
         action: impl Into<String>,
         path: &Path,
@@ -200,7 +201,7 @@ impl CommandError {
 
     /// Sets what to do next.
     #[must_use]
-    pub(crate) fn next(mut self, next: impl Into<String>) -> Self {
+    pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = Some(next.into());
         self
     }
@@ -231,11 +232,7 @@ impl CommandError {
     }
 
     /// An error that the API reported, or a failure to reach it.
-    pub(crate) fn api(
-        action: impl Into<String>,
-        url: &str,
-        error: &pacemaker_client::Error,
-    ) -> Self {
+    pub fn api(action: impl Into<String>, url: &str, error: &pacemaker_client::Error) -> Self {
         if let Some(problem) = error.problem()
             && problem.code == ROUTER_ANSWERED
         {
@@ -287,7 +284,7 @@ impl CommandError {
     }
 
     /// The error as text, for people.
-    pub(crate) fn human(&self) -> String {
+    pub fn human(&self) -> String {
         let mut text = format!("error: could not {}\n", printable(&self.action));
         for (index, line) in printable(&self.reason).lines().enumerate() {
             let label = if index == 0 { "why: " } else { "     " };
@@ -333,7 +330,7 @@ impl CommandError {
     }
 
     /// The error as a JSON object, for programs.
-    pub(crate) fn json(&self) -> String {
+    pub fn json(&self) -> String {
         let mut error = serde_json::json!({ "error": *self.0 });
         mask_strings(&mut error, &mask_url_passwords);
         format!("{error}\n")
@@ -348,14 +345,6 @@ impl fmt::Display for CommandError {
 }
 
 impl std::error::Error for CommandError {}
-
-impl From<service_tools::ToolError> for CommandError {
-    fn from(failure: service_tools::ToolError) -> Self {
-        let mut error = Self::new(code::FAILED, failure.action, failure.reason);
-        error.next = failure.next;
-        error
-    }
-}
 
 impl Deref for CommandError {
     type Target = ErrorDetails;

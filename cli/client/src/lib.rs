@@ -1,19 +1,19 @@
-//! The `pm` command: parses the arguments, runs the verb, and returns its exit code.
+//! The client: parses the arguments of `pm`, runs the verb, and returns its exit code. It depends on no role.
 //!
-//! Hearts start `pm shim`, `pm static`, `pm server` and `pm kept-paths` for instances. These are dispatched before
-//! anything else, because they must start fast and stay small.
+//! On Linux, the crate `paasmaker` adds the verbs of a server through [`program::ServerParts`]. Items are public only
+//! where those verbs need them.
 
-mod command_line;
-mod commands;
-mod configuration;
-mod connection;
-mod embedded_manual;
-mod error;
+pub mod command_line;
+pub mod commands;
+pub mod connection;
+pub mod error;
 mod mcp;
 mod older_clusters;
+pub mod program;
 mod projects;
 mod ssh_session;
-mod terminal;
+mod system;
+pub mod terminal;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -23,34 +23,27 @@ use common::api::ssh_keys::SESSION_VERB;
 
 use crate::command_line::{Arguments, IncompleteLine};
 use crate::error::{CommandError, CommandResult, mask_url_passwords};
+use crate::program::Program;
 use crate::terminal::output::Format;
 
 /// Exit code for wrong usage.
 const EXIT_USAGE: u8 = 2;
 
-/// Takes much less CPU time than the C library's allocator in the control plane and the router, whose requests use
-/// many small allocations that other threads free.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn main() -> ExitCode {
-    match std::env::args_os().nth(1) {
-        Some(verb) if verb == "shim" => return heart::process::shim::main(),
-        Some(verb) if verb == "static" => return static_site::main(),
-        Some(verb) if verb == "server" => return heart::runtimes::server::main(),
-        Some(verb) if verb == "kept-paths" => return service_tools::kept_paths::main(),
-        Some(verb) if verb == SESSION_VERB => {
-            return match ssh_session::words() {
-                Ok(words) => match Arguments::read(words.clone()) {
-                    Ok(arguments) => finish(&words, ssh_session::run(arguments)),
-                    Err(error) => report_usage_error(&words, &error),
-                },
-                Err(error) => finish(&[], Err(error)),
-            };
-        }
-        Some(_) | None => {}
+/// Runs the command line of this process.
+#[must_use]
+pub fn main(program: Program) -> ExitCode {
+    program.register();
+    let words: Vec<OsString> = std::env::args_os().collect();
+    if words.get(1).is_none_or(|verb| verb != SESSION_VERB) {
+        return parse_and_run(&words);
     }
-    parse_and_run(&std::env::args_os().collect::<Vec<_>>())
+    match ssh_session::words() {
+        Ok(words) => match Arguments::read(words.clone()) {
+            Ok(arguments) => finish(&words, ssh_session::run(arguments)),
+            Err(error) => report_usage_error(&words, &error),
+        },
+        Err(error) => finish(&[], Err(error)),
+    }
 }
 
 /// Runs a command line on the user's own machine, where the directory may supply the application.

@@ -104,7 +104,7 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
             json!({
                 "protocolVersion": wanted.unwrap_or(VERSIONS[0]),
                 "capabilities": { "tools": {} },
-                "serverInfo": { "name": "paasmaker", "version": agent::VERSION },
+                "serverInfo": { "name": "paasmaker", "version": version::VERSION },
                 "instructions": SKILL.rsplit("---\n").next(),
             })
         }

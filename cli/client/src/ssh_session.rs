@@ -118,7 +118,7 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         | Verb::Git(_)
         | Verb::Repository(crate::commands::repository::RepositoryVerb::Remote(_))
         | Verb::ManPages(_)
-        | Verb::Machine
+        | Verb::Machine(_)
         | Verb::Service(ServiceVerb::Client(_) | ServiceVerb::ForcePrimary(_))
         | Verb::Cluster(
             ClusterVerb::Init(_)

@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 
 use agent::{LockedDirectory, NodeDirectory, NodeSettings, RunningNode, applications, process};
 use clap::{Args, ValueHint};
+use client::connection::Connection;
+use client::connection::access::GlobalArguments;
+use client::error::{CommandError, CommandResult};
+use client::terminal::output::{Output, variant_name};
+use client::terminal::progress::write_stderr;
+use client::terminal::value;
 
 use crate::configuration;
 use crate::configuration::flags::{ConfigurationArguments, NodeArguments};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::output::{Output, variant_name};
-use crate::terminal::progress::write_stderr;
-use crate::terminal::value;
+use crate::error::{NodeError, explain};
 
 /// Arguments of `pm agent`.
 #[derive(Debug, Args)]
@@ -59,12 +62,12 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> CommandResult {
     let settings = configuration::settings(&configuration, overrides.clone())?;
     let directory = configuration::data_directory(&settings);
     if stop {
-        let directory = NodeDirectory::lock_existing(&directory)?;
+        let directory = NodeDirectory::lock_existing(&directory).map_err(explain)?;
         return stop_applications(&directory, output);
     }
-    let directory = NodeDirectory::lock(&directory)?;
+    let directory = NodeDirectory::lock(&directory).map_err(explain)?;
     let log = directory.log();
-    let announce = |node: &RunningNode| announce(node, output);
+    let announce = |node: &RunningNode| announce(node, output).map_err(NodeError);
     let options = agent::NodeOptions {
         settings,
         manual: crate::embedded_manual::MANUAL,
@@ -74,6 +77,13 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> CommandResult {
         verbose,
         agent::run(directory, options, overrides, announce),
     )
+    .map_err(|NodeError(error)| error)
+}
+
+/// A connection to the agent of this machine, authenticated as its node.
+pub(crate) fn connect(data_dir: &Path, global: &GlobalArguments) -> CommandResult<Connection> {
+    let (identity, addresses) = agent::running_node(data_dir).map_err(explain)?;
+    Connection::for_node(identity, addresses.api, global)
 }
 
 /// Reads the join token from a file, which keeps it out of the list of processes.
@@ -89,7 +99,7 @@ fn read_token(path: &Path) -> CommandResult<String> {
 
 /// Stops the applications that an earlier process left running.
 pub(crate) fn stop_applications(directory: &LockedDirectory, output: Output) -> CommandResult {
-    let stopped = applications::stop_all(&directory.role("heart"))?;
+    let stopped = applications::stop_all(&directory.role("heart")).map_err(explain)?;
     output.result(&serde_json::json!({ "stopped": stopped }), |_| {
         format!("Stopped {stopped} application processes.")
     })

@@ -15,19 +15,21 @@ use agent::dev::{Addresses, DataDirectory, RunningNode, Settings};
 use agent::process::{self, ExitSignal, Signals};
 use agent::{NodeSettings, PortRange, Roles, applications};
 use clap::{Args, ValueHint};
+use client::commands::console;
+use client::commands::deploy::{DeployOutput, Deployment};
+use client::connection::Connection;
+use client::connection::access::{Access, GlobalArguments};
+use client::connection::credentials::log_in;
+use client::error::{CommandError, CommandResult};
+use client::terminal::output::Output;
+use client::terminal::progress::{Progress, write_stderr};
+use client::terminal::suggestion::with_workspace;
+use client::terminal::{browser, value};
+use futures_util::TryFutureExt as _;
 
 use super::agent::stop_applications;
-use super::console;
-use super::deploy::{DeployOutput, Deployment};
 use crate::configuration::flags::SandboxArguments;
-use crate::connection::Connection;
-use crate::connection::access::{Access, GlobalArguments};
-use crate::connection::credentials::log_in;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::output::Output;
-use crate::terminal::progress::{Progress, write_stderr};
-use crate::terminal::suggestion::with_workspace;
-use crate::terminal::{browser, value};
+use crate::error::{NodeError, explain};
 
 /// Arguments of `pm dev`.
 #[derive(Debug, Args)]
@@ -98,15 +100,16 @@ const ACTION: &str = "keep the cluster running";
 /// Runs the cluster until a signal arrives, or stops the applications of an earlier one.
 pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> CommandResult {
     if arguments.stop {
-        let data = DataDirectory::lock_existing(&arguments.data_dir)?;
+        let data = DataDirectory::lock_existing(&arguments.data_dir).map_err(explain)?;
         return stop_applications(&data, Output::new(global.format));
     }
-    let data = DataDirectory::lock(&arguments.data_dir)?;
+    let data = DataDirectory::lock(&arguments.data_dir).map_err(explain)?;
     process::run(
         &data.log(),
         arguments.verbose,
-        foreground(arguments, global, &data),
+        foreground(arguments, global, &data).map_err(NodeError),
     )
+    .map_err(|NodeError(error)| error)
 }
 
 fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
@@ -135,7 +138,7 @@ async fn foreground(
     global: &GlobalArguments,
     data: &DataDirectory,
 ) -> CommandResult {
-    let mut signals = Signals::listen()?;
+    let mut signals = Signals::listen().map_err(explain)?;
     let output = Output::new(global.format);
     let mut roles = Roles::new();
     let settings = settings(arguments, data);
@@ -151,7 +154,7 @@ async fn foreground(
         Ok(Err(signal)) => return end(signal, roles, data, output, &mut signals).await,
         Err(error) => {
             roles.abandon().await;
-            return Err(error.into());
+            return Err(explain(error));
         }
     };
     if let Err(error) = log_in(&node.addresses.api, &node.administrator_token, None) {
@@ -166,7 +169,7 @@ async fn foreground(
     // Written last: programs that wait for this file expect everything else to be ready.
     if let Err(error) = data.save_addresses(&node.addresses) {
         // Not fatal either. The disk may be full, and freeing space takes a running cluster.
-        write_stderr(CommandError::from(error).human().trim_end());
+        write_stderr(explain(error).human().trim_end());
     }
     announce(&node.addresses, data.path(), output)?;
 
@@ -181,13 +184,13 @@ async fn foreground(
             biased;
             signal = signals.next() => Ok(Some(signal)),
             result = work => result.map(|()| None),
-            failure = roles.failure(ACTION) => Err(failure.into()),
+            failure = roles.failure(ACTION) => Err(explain(failure)),
         }
     };
     let outcome = match first {
         Ok(None) => tokio::select! {
             signal = signals.next() => Ok(signal),
-            failure = roles.failure(ACTION) => Err(failure.into()),
+            failure = roles.failure(ACTION) => Err(explain(failure)),
         },
         Ok(Some(signal)) => Ok(signal),
         Err(error) => Err(error),
@@ -292,7 +295,7 @@ async fn end(
     output: Output,
     signals: &mut Signals,
 ) -> CommandResult {
-    let ended = roles.stop().await.map_err(CommandError::from);
+    let ended = roles.stop().await.map_err(explain);
     // Runs even if a role failed, because nothing else would stop the applications later.
     end_applications(signal, data, output, signals)
         .await
@@ -324,7 +327,7 @@ async fn end_applications(
                 running.len()
             ));
             tokio::select! {
-                stopped = applications::stop(&running) => stopped?,
+                stopped = applications::stop(&running) => stopped.map_err(explain)?,
                 _ = signals.next() => print_running(),
             }
         }
@@ -338,10 +341,17 @@ mod tests {
     use std::process::{Command, Stdio};
     use std::time::{Duration, Instant};
 
-    use clap::Parser as _;
+    use clap::Parser;
 
     use super::*;
-    use crate::command_line::{Arguments, Verb};
+
+    #[derive(Parser)]
+    struct Arguments {
+        #[command(flatten)]
+        verb: DevArguments,
+        #[command(flatten)]
+        global: GlobalArguments,
+    }
 
     /// The variable with the data directory of the process that panics.
     const DATA: &str = "PM_TEST_PANIC_DATA";
@@ -355,7 +365,6 @@ mod tests {
     /// Runs as the process whose role panics: this test's program, started again with a data directory.
     fn run_dev_with_panicking_role(data: &str) {
         let typed = [
-            "pm",
             "dev",
             "--api-port=0",
             "--router-port=0",
@@ -363,10 +372,7 @@ mod tests {
         ];
         let typed = typed.into_iter().chain(["--data-dir", data]);
         let arguments = Arguments::parse_from(typed);
-        let Verb::Dev(verb) = &arguments.verb else {
-            unreachable!("`pm dev` was typed")
-        };
-        run(verb, &arguments.global).unwrap();
+        run(&arguments.verb, &arguments.global).unwrap();
     }
 
     #[test]

@@ -1,83 +1,23 @@
 //! `pm machine`: the steps of `pm up`, `pm cluster upgrade` and `uninstall` that run on a server, as root.
 //!
-//! The caller uploads its own `pm` first, so both ends are the same program, and this protocol has no versions. The
-//! request is a line of JSON on standard input, which keeps secrets out of the list of processes. The response is the
-//! last line of standard output. Every step can be repeated after an interruption.
+//! [`client::commands::machine`] declares the steps, and how they are sent.
 
 mod changes;
 mod facts;
-pub(crate) mod firewall;
 mod membership;
-pub(crate) mod service;
+mod service;
 mod uninstall;
 
 use std::io::{self, BufRead as _};
 
-use common::digest::Digest;
-use common::secret::Secret;
-use common::time::{Span, Timestamp};
+use client::commands::machine::{Step, StepError, find_pacemaker, firewall};
+use client::connection::access::GlobalArguments;
+use client::error::{CommandError, CommandResult};
+use client::terminal::output::Output;
 use heart::machine::software;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::changes::Changes;
-pub(crate) use self::facts::{MachineFacts, NodeFacts};
-pub(crate) use self::membership::find_pacemaker;
-pub(crate) use self::uninstall::DataChoice;
-use crate::connection::Connection;
-use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::output::Output;
-
-/// A step, and what it returns.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Step {
-    /// Changes nothing, and returns [`MachineFacts`].
-    Inspect,
-    /// Installs this program and the service, unless the machine is a node that has them.
-    Install,
-    /// Returns the packages that are missing for this software.
-    FindMissing { names: Vec<String> },
-    /// Installs them, and returns the reason if that fails.
-    AddSoftware { names: Vec<String> },
-    /// Creates a cluster.
-    Create { hostname: String },
-    /// Restores a cluster from the backup that follows on standard input.
-    Restore {
-        made: Timestamp,
-        passphrase: Option<Secret>,
-    },
-    /// Notes that the restore is complete.
-    EndRestore,
-    /// Returns one of these addresses at which a pacemaker of the cluster responds.
-    FindPacemaker {
-        apis: Vec<String>,
-        fingerprint: Digest,
-    },
-    /// Joins a cluster.
-    Join { token: Secret },
-    /// Starts the agent, unless it is running.
-    Start,
-    /// Returns a new token for an administrator.
-    CreateToken { name: String, ttl: Option<Span> },
-    /// Returns the addresses among these to which a firewall drops or rejects connections.
-    Probe { addresses: Vec<(String, u16)> },
-    /// Replaces the installed program with this one, and restarts the agent.
-    Upgrade,
-    /// Returns the nodes of its cluster, if its pacemaker responds.
-    ListNodes,
-    /// Undoes `pm up`, and returns phrases for what is left.
-    Uninstall(DataChoice),
-}
-
-/// The error of a step.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct StepError {
-    pub(crate) code: String,
-    pub(crate) doing: String,
-    pub(crate) why: String,
-    pub(crate) next: Option<String>,
-}
 
 /// Carries out the step on standard input.
 pub(crate) async fn run(global: &GlobalArguments) -> CommandResult {
@@ -126,7 +66,7 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
             json!(membership::create_token(name, ttl, global).await?)
         }
         Step::Probe { addresses } => json!(firewall::find_blocked(addresses).await),
-        Step::ListNodes => match Connection::for_node(&facts::data_directory()?, global) {
+        Step::ListNodes => match super::agent::connect(&facts::data_directory()?, global) {
             Ok(connection) => json!(connection.client.nodes().await.ok()),
             Err(_) => Value::Null,
         },

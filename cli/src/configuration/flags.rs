@@ -9,10 +9,9 @@ use std::path::PathBuf;
 
 use agent::{DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange, UserRange};
 use clap::{Args, ValueHint};
+use client::terminal::value;
 use common::node::Role;
 use heart::config::{Isolation, ToolchainChannel};
-
-use crate::terminal::value;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ConfigurationArguments {

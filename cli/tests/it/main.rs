@@ -1,5 +1,7 @@
 //! What `pm` does before and without a cluster: usage, exit codes, validation, errors.
 
+#![cfg(target_os = "linux")]
+
 #[cfg(test)]
 mod login;
 #[cfg(test)]

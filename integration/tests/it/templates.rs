@@ -50,7 +50,7 @@ async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
         )
         .await?;
         let original = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../cli/templates")
+            .join("../cli/client/templates")
             .join(template);
         assert_eq!(
             count_files(Path::new(&project))? + 1,

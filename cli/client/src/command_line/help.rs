@@ -64,7 +64,7 @@ const SECTIONS: [(&str, &str); 5] = [
 ];
 
 /// Verbs that the help shows below another one. They also work without it, as they were released.
-pub(super) const GROUPS: [(&str, &str); 7] = [
+pub const GROUPS: [(&str, &str); 7] = [
     (
         "app",
         "new validate exec publish export apply log-drain delete undelete",
@@ -105,7 +105,7 @@ pub(super) fn arrange(flat: Command) -> Command {
 }
 
 /// Each heading with its verbs.
-pub(super) fn sections() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
+pub fn sections() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     let others = SECTIONS.map(|(heading, names)| (heading, names.split(' ').collect()));
     std::iter::once(("Everyday", EVERYDAY.map(|(name, _)| name).to_vec())).chain(others)
 }

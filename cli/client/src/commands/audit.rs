@@ -1,12 +1,12 @@
 //! `pm user audit`: who changed what.
 
-use agent::now;
 use clap::Args;
 use common::api::changes::{ChangeFilter, ChangeView, LIST};
 use common::id::ApplicationName;
 
 use crate::connection::Connection;
 use crate::error::CommandResult;
+use crate::system::now;
 use crate::terminal::output::{ago, table};
 use crate::terminal::value::{self, Time};
 

@@ -4,7 +4,6 @@ mod dns;
 
 use std::path::PathBuf;
 
-use agent::now;
 use clap::{Args, Subcommand, ValueHint};
 use common::api::certificates::{
     ADD, AuthorityRequest, AuthorityView, CertificatesView, LIST, NewAuthority, NewCertificate,
@@ -16,6 +15,7 @@ use common::secret::Secret;
 use super::login::Secrets;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
+use crate::system::now;
 use crate::terminal::output::{in_future, table, until};
 use crate::terminal::text_file::read;
 use crate::terminal::value;

@@ -1,16 +1,14 @@
 //! `pm cluster`: creates a cluster, lets machines join it, and shows its state.
 
-pub(crate) mod backup;
+pub mod backup;
 mod bucket;
 pub(crate) mod check;
 mod disk;
 mod encrypt;
 mod firewall;
 pub(crate) mod hostname;
-pub(crate) mod init;
 mod isolate;
 pub(crate) mod rebalance;
-pub(crate) mod recover;
 mod status;
 
 use std::path::PathBuf;
@@ -25,13 +23,14 @@ use serde::Serialize;
 
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
+use crate::program::ServerArguments;
 use crate::terminal::output::{in_future, variant_name};
 use crate::terminal::value::{self, NodeArgument, Time};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
     /// Create a cluster with this machine as its first node, and log in to it.
-    Init(Box<init::InitArguments>),
+    Init(ServerArguments),
     /// Show the state of the pacemakers, and any problems.
     Status,
     /// Start a trial instance on each node, and check its sandbox, its network and the way to it.
@@ -73,7 +72,7 @@ pub(crate) enum ClusterVerb {
     /// the lines for `pm up --restore` are printed.
     Bucket(bucket::BucketArguments),
     /// Let this machine's pacemaker continue alone, after the majority is lost for good.
-    Recover(recover::RecoverArguments),
+    Recover(ServerArguments),
     /// Undo `pm up` on servers, over SSH. Their data stays, unless you name the cluster.
     Uninstall(UninstallArguments),
 }
@@ -155,18 +154,20 @@ pub(crate) struct TokenArguments {
 
 /// A join token and how to use it.
 #[derive(Clone, Serialize)]
-pub(crate) struct JoinCommand {
+pub struct JoinCommand {
     /// For `pm agent --join`.
     pub(crate) token: String,
     /// When it expires.
-    pub(crate) expires: Timestamp,
+    pub expires: Timestamp,
     /// The command for the new machine.
-    pub(crate) join_command: String,
+    pub join_command: String,
 }
+
+common::debug_fields!(JoinCommand, expires);
 
 impl JoinCommand {
     /// The command for a token that grants these roles.
-    pub(crate) fn new(token: String, expires: Timestamp, roles: &[Role]) -> Self {
+    pub fn new(token: String, expires: Timestamp, roles: &[Role]) -> Self {
         let roles: Vec<String> = roles.iter().map(variant_name).collect();
         Self {
             join_command: format!("pm agent --roles {} --join {token}", roles.join(",")),

@@ -45,12 +45,12 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
 
 /// The console's URL at a pacemaker of this machine. Browsers send cookies to all ports of a hostname, so the console
 /// has a hostname that no other program uses.
-pub(crate) fn local(api: &str) -> String {
+pub fn local(api: &str) -> String {
     api.replacen("//127.0.0.1:", &format!("//{HOSTNAME}.localhost:"), 1)
 }
 
 /// Opens the console of a cluster on this machine, signed in if possible.
-pub(crate) async fn open_signed_in(client: &Client, url: &str) {
+pub async fn open_signed_in(client: &Client, url: &str) {
     let opened = client.change(&OPEN_CONSOLE, (), &(), None).await;
     // Otherwise, the user can sign in there.
     let path = opened.map_or_else(|_| "/".to_owned(), |opened| opened.path.reveal().to_owned());

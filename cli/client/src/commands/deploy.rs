@@ -1,12 +1,13 @@
 //! `pm deploy`: opens the source, makes a plan, asks for confirmation, uploads the package, and follows the job.
 //!
-//! To read how it works, read [`Deployment::deploy_planned`]. Pushes, recipes and `pm dev` make a [`Deployment`] too.
+//! To read how it works, read `Deployment::deploy_planned`. Pushes, recipes and `pm dev` make a [`Deployment`] too.
 
 mod advice;
 mod arguments;
 mod image;
 mod job;
 mod needs;
+mod older_cluster;
 mod output;
 mod package;
 mod plan;
@@ -29,7 +30,7 @@ pub(crate) use self::arguments::DeployArguments;
 pub(crate) use self::image::is_image;
 use self::job::StartedDeployment;
 pub(crate) use self::needs::ask;
-pub(crate) use self::output::DeployOutput;
+pub use self::output::DeployOutput;
 use self::output::human;
 use self::package::Package;
 use self::plan::Plan;
@@ -44,7 +45,7 @@ use crate::terminal::output::Output;
 
 /// The arguments of a deployment, and the details that have no flag.
 #[derive(Debug, Default)]
-pub(crate) struct Deployment {
+pub struct Deployment {
     /// The flags. Their `directory` is on this machine.
     pub(crate) arguments: DeployArguments,
     /// The source as the user has named it, if that is not the directory.
@@ -109,7 +110,7 @@ impl Deployment {
     }
 
     /// Deploys over an existing connection.
-    pub(crate) async fn deploy(&self, connection: &Connection) -> CommandResult<DeployOutput> {
+    pub async fn deploy(&self, connection: &Connection) -> CommandResult<DeployOutput> {
         self.deploy_unless_skipped(connection, read_manifest(&self.arguments)?)
             .await
     }

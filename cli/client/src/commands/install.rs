@@ -139,7 +139,7 @@ fn warnings(recipe: &Recipe) -> Vec<String> {
     });
     recipe
         .id
-        .warnings(agent::now())
+        .warnings(crate::system::now())
         .into_iter()
         .chain(untried)
         .collect()
@@ -148,7 +148,7 @@ fn warnings(recipe: &Recipe) -> Vec<String> {
 fn check(catalog: &Catalog, output: Output) -> CommandResult {
     let reasons: Vec<String> = catalog
         .entries()
-        .flat_map(|entry| entry.recipe.stale_reasons(agent::now()))
+        .flat_map(|entry| entry.recipe.stale_reasons(crate::system::now()))
         .collect();
     output.result(&reasons, |reasons| match &reasons[..] {
         [] => "All recipes are current.".to_owned(),
@@ -202,7 +202,7 @@ pub(super) fn describe_updates(
     let warnings = views.iter().flat_map(|view| {
         let warnings = installed(view)
             .into_iter()
-            .flat_map(|recipe| recipe.warnings(agent::now()));
+            .flat_map(|recipe| recipe.warnings(crate::system::now()));
         warnings.map(|warning| format!("{}: warning: {}\n", view.name, printable(&warning)))
     });
     warnings.chain(lines).collect()

@@ -6,7 +6,6 @@ mod user;
 
 use std::io::IsTerminal as _;
 
-use agent::now;
 use clap::{Args, ValueHint};
 use common::api::sessions::LOG_OUT;
 use common::api::{ClusterView, ProblemCode};
@@ -14,13 +13,14 @@ use common::digest::Digest;
 use common::user::UserName;
 use node::tls::{TlsError, fetch_authority};
 
-pub(crate) use self::secrets::Secrets;
+pub use self::secrets::Secrets;
 use crate::connection::Connection;
 use crate::connection::access::{
     Access, GlobalArguments, read_authority, resolve_url, token_variable,
 };
 use crate::connection::credentials::{Login, Logins};
 use crate::error::{CommandError, CommandResult, cause_of, code};
+use crate::system::now;
 use crate::terminal::output::Output;
 use user::LoginMethod;
 

@@ -28,23 +28,22 @@ mod upload;
 
 use std::io::{self, IsTerminal as _};
 
-use clap::{Args, Subcommand, ValueEnum as _};
+use clap::{Args, Subcommand, ValueEnum};
 use common::api::ApplicationView;
 use common::api::applications::ServiceView;
 use common::api::runs::RunRequest;
 use common::id::{ApplicationName, ServiceName};
 use common::manifest::service::PARAMETERS;
-use service_tools::ClientTask;
 
 use super::run::{run_attached, terminal};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
+use crate::program::ServerArguments;
 
 pub(crate) use self::change::has_final_backup;
 pub(crate) use self::orders::follow as follow_order;
 pub(crate) use self::orders::{describe_restore, run_restore as order_restore};
 pub(crate) use self::sets::make_set;
-pub(crate) use self::standby::force as force_primary;
 pub(crate) use self::transfer::write_out;
 pub(crate) use self::tunnel::{FORWARDED_PORT, Tunnel, explain_forwarding, output_of};
 
@@ -102,7 +101,7 @@ pub(crate) enum ServiceVerb {
     /// Without a service, this concerns all of the application that wait for it.
     Takeover(takeover::TakeoverArguments),
     /// Let a PostgreSQL on this machine serve although its standby and the pacemakers are gone.
-    ForcePrimary(standby::ForceArguments),
+    ForcePrimary(ServerArguments),
     /// Update a managed PostgreSQL to its newest minor release, or upgrade it to another major version.
     ///
     /// A new major version is tried on a copy, while the service is down. The old data is kept for a week.
@@ -117,7 +116,7 @@ pub(crate) enum ServiceVerb {
     Connect(ServiceTarget),
     /// Run the client of a service inside an application; started by `pm service`.
     #[command(hide = true)]
-    Client(service_tools::ClientArguments),
+    Client(ServerArguments),
 }
 
 /// A service of an application.
@@ -127,6 +126,16 @@ pub(crate) struct ServiceTarget {
     application: ApplicationName,
     /// The service; may be omitted if there is only one database.
     service: Option<ServiceName>,
+}
+
+/// The tasks of `pm service client` that these verbs start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum ClientTask {
+    Shell,
+    Export,
+    Import,
+    Url,
+    Connect,
 }
 
 /// The path of `pm` for processes of applications.

@@ -1,6 +1,5 @@
 //! `pm status`: shows the state of applications.
 
-use agent::now;
 use clap::Args;
 use common::api::conditions::Condition;
 use common::api::definitions::Stopped;
@@ -22,6 +21,7 @@ use super::keep::unkept_files;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
 use crate::older_clusters;
+use crate::system::now;
 use crate::terminal::output::{ago, table, variant_name};
 use crate::terminal::suggestion::{typed_application, with_workspace};
 

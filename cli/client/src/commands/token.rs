@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use agent::random_text;
 use clap::{Args, Subcommand, ValueHint};
 use common::api::tokens::{CREATE, CreateToken, LIST, REVOKE, TokenView};
 use common::digest::Digest;
@@ -13,6 +12,7 @@ use serde::Serialize;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
+use crate::system::random_text;
 use crate::terminal::output::{ago, table};
 use crate::terminal::value::{self, Time};
 
@@ -66,7 +66,7 @@ pub(crate) struct CreateArguments {
 }
 
 /// The prefix of all secrets, by which scanners recognize leaked ones.
-pub(crate) const PREFIX: &str = "pm_";
+pub const PREFIX: &str = "pm_";
 
 pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> CommandResult {
     match verb {

@@ -11,6 +11,7 @@ mod health;
 mod login;
 mod names;
 mod ports;
+mod programs;
 mod quota;
 pub(crate) mod reboot;
 mod report;
@@ -25,7 +26,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent::VERSION;
 use clap::{Args, ValueHint};
 use common::api::MemberPart;
 use common::id::HostPattern;
@@ -33,6 +33,7 @@ use common::node::{NodeState, Role};
 use common::secret::Secret;
 use common::time::Span;
 use tokio::time::Instant;
+use version::VERSION;
 
 use self::login::{FirstPacemaker, revoke_restore_tokens};
 use self::restore::Restore;

@@ -10,6 +10,7 @@ use common::application::{CronSpec, InstanceTypeSpec, RuntimeSpec, VersionSpec};
 use common::manifest::runtime::SHELL;
 use common::plan::PlanItemKind;
 use common::time::Timestamp;
+use common::version_checks::{built_in_runtimes, check_spec};
 use serde::Serialize;
 
 use crate::error::{CommandError, CommandResult};
@@ -68,7 +69,7 @@ pub(crate) fn check_stdin(output: Output) -> CommandResult {
 fn check(path: &Path, output: Output) -> CommandResult {
     let manifest = manifest::read(ACTION, path, None)?;
     let spec = &manifest.checked.spec;
-    let crons = due_crons(&spec.instance_types, agent::now());
+    let crons = due_crons(&spec.instance_types, crate::system::now());
     let mut refusals = refusals(spec);
     refusals.extend(packing_refusal(path));
     output.result(
@@ -95,12 +96,12 @@ fn refusals(spec: &VersionSpec) -> Vec<String> {
         Some(("`prepare`".to_owned(), runtime))
     });
     let is_offered = |runtime: &RuntimeSpec| {
-        heart::runtimes::built_in().any(|(name, version)| {
+        built_in_runtimes().any(|(name, version)| {
             // Only the nodes know what is installed on them.
             name == runtime.plugin.as_str() && version.is_none_or(|own| own == runtime.version)
         })
     };
-    let names: Vec<String> = heart::runtimes::built_in()
+    let names: Vec<String> = built_in_runtimes()
         .map(|(name, version)| format!("{name} ({})", version.unwrap_or("as installed")))
         .collect();
     let not_offered = type_runtimes
@@ -114,8 +115,8 @@ fn refusals(spec: &VersionSpec) -> Vec<String> {
                 names.join(", ")
             )
         });
-    let rejection = pacemaker::check_spec(spec).err();
-    let rejected = rejection.map(|rejection| rejection.message);
+    let rejection = check_spec(spec).err();
+    let rejected = rejection.map(|rejection| rejection.to_string());
     rejected.into_iter().chain(not_offered).collect()
 }
 

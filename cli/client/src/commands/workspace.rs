@@ -2,12 +2,12 @@
 
 mod change;
 
-use agent::NodeTag;
 use clap::{Args, Subcommand};
 use common::api::workspaces::{DELETE, LIMIT, QUOTA, QuotaView, WorkspaceChange};
 use common::api::{CreateWorkspace, NoQuery};
 use common::id::WorkspaceStub;
 use common::manifest::quantity::memory_bytes;
+use common::node_settings::NodeTag;
 use common::workspace::WorkspaceLimits;
 use indicatif::BinaryBytes;
 

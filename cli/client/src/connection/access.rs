@@ -6,7 +6,6 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::now;
 use clap::{Args, ValueHint};
 use common::id::WorkspaceStub;
 use common::time::{Span, Timestamp};
@@ -14,6 +13,7 @@ use pacemaker_client::Client;
 
 use super::credentials::{Login, Logins};
 use crate::error::{CommandError, CommandResult, code};
+use crate::system::now;
 use crate::terminal::output::Format;
 use crate::terminal::value;
 
@@ -22,10 +22,10 @@ pub(crate) use url::resolve_url;
 /// The flags that every verb takes.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct GlobalArguments {
+pub struct GlobalArguments {
     /// The output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Human)]
-    pub(crate) format: Format,
+    pub format: Format,
     /// The URL of the cluster's API, such as https://10.0.0.1:4250, or several with commas between them.
     ///
     /// By default, this is the cluster that `pm login` or `pm dev` chose. The token comes from PM_TOKEN or from that
@@ -45,7 +45,7 @@ pub(crate) struct GlobalArguments {
         value_name = "STUB",
         default_value = "default"
     )]
-    pub(crate) workspace: WorkspaceStub,
+    pub workspace: WorkspaceStub,
     /// True if neither the flag nor the variable names the workspace.
     #[arg(skip)]
     pub(crate) is_workspace_open: bool,
@@ -65,7 +65,7 @@ const REFRESH_LIMIT: Duration = Duration::from_secs(1);
 
 /// Everything that a client needs to connect to a cluster.
 #[derive(Clone)]
-pub(crate) struct Access {
+pub struct Access {
     /// The URL as the user knows it, for messages.
     pub(crate) url: String,
     /// All known pacemakers, the most promising one first.
@@ -75,6 +75,8 @@ pub(crate) struct Access {
     /// The authority's certificate (PEM), for https. Without one, this machine's authorities are trusted.
     pub(crate) authority: Option<String>,
 }
+
+common::debug_fields!(Access, url);
 
 impl Access {
     /// Takes the URL from `--url`, `PM_URL` or the login, and the token from `PM_TOKEN` or the login.
@@ -123,7 +125,7 @@ impl Access {
     }
 
     /// A cluster without https.
-    pub(crate) fn plain(url: &str, token: &str) -> Self {
+    pub fn plain(url: &str, token: &str) -> Self {
         Self {
             url: url.to_owned(),
             endpoints: vec![url.to_owned()],

@@ -62,7 +62,7 @@ impl Login {
 }
 
 /// Makes a new cluster the current one.
-pub(crate) fn log_in(api: &str, token: &str, authority: Option<&str>) -> CommandResult {
+pub fn log_in(api: &str, token: &str, authority: Option<&str>) -> CommandResult {
     let mut logins = Logins::load()?;
     let login = Login::new(token.to_owned(), authority.map(str::to_owned));
     let before = logins.choose(api, Some(login));

@@ -75,7 +75,7 @@ async fn read(connection: &Connection, instance: InstanceId) -> Option<Vec<Strin
 fn shown(output: &Bytes) -> Vec<String> {
     let lines = output.split(|byte| *byte == b'\n');
     lines
-        .map(heart::process::last_output::render)
+        .map(host::render_line)
         .filter(|line| !line.is_empty())
         .map(|line| match line.char_indices().nth(LINE_MAX_CHARACTERS) {
             Some((end, _)) => format!("{} …", &line[..end]),

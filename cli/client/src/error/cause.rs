@@ -22,7 +22,7 @@ pub(super) fn reason(error: &io::Error) -> String {
 }
 
 /// Why a connection failed.
-pub(crate) fn cause_of(error: &(dyn Error + 'static)) -> String {
+pub fn cause_of(error: &(dyn Error + 'static)) -> String {
     let mut causes = Vec::new();
     let mut next = Some(error);
     while let Some(cause) = next {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use serde_json::{Value, json};
 
-use crate::embedded_manual::MANUAL;
+use crate::program::Program;
 
 /// The sections that a search returns.
 const SECTIONS_MAX: usize = 5;
@@ -27,8 +27,9 @@ pub(super) fn look_up(query: &str) -> String {
     let query = Some(query.trim())
         .filter(|query| !query.is_empty())
         .unwrap_or("docs/README.md");
+    let manual = Program::current().manual;
     let name = query.trim_start_matches(['.', '/']);
-    if let Some((_, text)) = MANUAL
+    if let Some((_, text)) = manual
         .pages()
         .find(|(path, _)| *path == name || path.strip_prefix("docs/") == Some(name))
     {
@@ -39,7 +40,7 @@ pub(super) fn look_up(query: &str) -> String {
         .take(WORDS_MAX)
         .map(str::to_lowercase)
         .collect();
-    let sections = MANUAL
+    let sections = manual
         .pages()
         .flat_map(|(path, text)| text.split("\n## ").map(move |section| (path, section)));
     let scored = sections.map(|(path, section)| {

@@ -318,7 +318,8 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source>
     // Archives made on a Mac have metadata next to it.
     let entries = entries
         .flatten()
-        .filter(|entry| entry.file_name() != "__MACOSX" && entry.file_name() != ".DS_Store");
+        .filter(|entry| entry.file_name() != "__MACOSX" && entry.file_name() != ".DS_Store")
+        .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"._"));
     let entries: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     let directory = match entries.as_slice() {
         [only] if only.is_dir() => only.clone(),
@@ -431,6 +432,7 @@ mod tests {
 
     #[test]
     fn zip_files_from_windows_and_macos_lead_to_their_project() {
+        #[cfg(target_os = "linux")]
         testing::require(&[testing::need::UNZIP]);
         let script = "import sys, zipfile
 with zipfile.ZipFile(sys.argv[1], 'w') as archive:
@@ -442,7 +444,7 @@ with zipfile.ZipFile(sys.argv[1], 'w') as archive:
         let archive = directory.path().join("shop.zip");
         for names in [
             &[r"shop\Procfile"][..],
-            &["shop/Procfile", ".DS_Store", "__MACOSX/._shop"],
+            &["shop/Procfile", ".DS_Store", "._shop", "__MACOSX/._shop"],
         ] {
             let mut python = Command::new("python3");
             python.args(["-c", script]).arg(&archive).args(names);

@@ -11,21 +11,33 @@ use std::process::{Child, Command, Stdio};
 use rustix::io::{FdFlags, fcntl_setfd};
 use tempfile::TempDir;
 
+use crate::system::HAS_PROC;
+
 /// Removes a directory when standard input is closed: when the last process that holds the other end has ended.
 const SWEEPER: &str = r#"trap '' HUP INT TERM; read -r _; exec rm -rf -- "$1""#;
 
-/// An open file without a name.
+/// A temporary file, which has no name if the system allows that.
 #[derive(Debug)]
-pub(crate) struct TemporaryFile(File);
+pub(crate) enum TemporaryFile {
+    Unnamed(File),
+    Named(TemporaryDirectory),
+}
 
 impl TemporaryFile {
     pub(crate) fn new() -> io::Result<Self> {
-        tempfile::tempfile().map(Self)
+        if HAS_PROC {
+            tempfile::tempfile().map(Self::Unnamed)
+        } else {
+            TemporaryDirectory::new().map(Self::Named)
+        }
     }
 
     /// A path for opening the file again, valid as long as this exists.
     pub(crate) fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+        match self {
+            Self::Unnamed(file) => format!("/proc/self/fd/{}", file.as_raw_fd()).into(),
+            Self::Named(directory) => directory.path().join("file"),
+        }
     }
 }
 
@@ -83,6 +95,16 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn file_is_read_from_its_beginning_each_time() {
+        let file = TemporaryFile::new().unwrap();
+
+        fs::write(file.path(), "package").unwrap();
+
+        assert_eq!(fs::read(file.path()).unwrap(), b"package");
+        assert_eq!(fs::read(file.path()).unwrap(), b"package");
+    }
 
     #[test]
     fn directory_is_private_and_does_not_outlive_its_command() {

@@ -6,7 +6,7 @@ use crate::error::{CommandError, CommandResult, code};
 
 /// Says what will happen, and asks the user to type `expected`. If there is no terminal, or the input differs, this fails
 /// and names `yes_command`, the command that does not ask.
-pub(crate) fn ask(warning: &str, expected: &str, action: &str, yes_command: &str) -> CommandResult {
+pub fn ask(warning: &str, expected: &str, action: &str, yes_command: &str) -> CommandResult {
     let refused =
         |reason: String| CommandError::new(code::NOT_CONFIRMED, action, reason).next(yes_command);
     if !io::stdin().is_terminal() {

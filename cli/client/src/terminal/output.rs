@@ -5,7 +5,6 @@
 use std::io::Write as _;
 use std::os::fd::AsFd as _;
 
-use agent::now;
 use clap::ValueEnum;
 use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
@@ -14,10 +13,11 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::Serialize;
 
 use crate::error::{CommandError, CommandResult};
+use crate::system::now;
 
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
+pub enum Format {
     /// Tables and sentences.
     Human,
     /// One JSON value.
@@ -26,23 +26,23 @@ pub(crate) enum Format {
 
 /// Prints results in the requested format.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Output {
+pub struct Output {
     format: Format,
 }
 
 impl Output {
     /// Creates an output with this format.
-    pub(crate) fn new(format: Format) -> Self {
+    pub fn new(format: Format) -> Self {
         Self { format }
     }
 
     /// True if the output is for programs.
-    pub(crate) fn is_json(self) -> bool {
+    pub fn is_json(self) -> bool {
         self.format == Format::Json
     }
 
     /// Prints `value` as JSON, or as the text that `human` returns.
-    pub(crate) fn result<T: Serialize>(
+    pub fn result<T: Serialize>(
         self,
         value: &T,
         human: impl FnOnce(&T) -> String,
@@ -71,7 +71,7 @@ impl Output {
     }
 
     /// Prints bytes unchanged, such as lines of a log.
-    pub(crate) fn bytes(self, bytes: &[u8]) -> CommandResult {
+    pub fn bytes(self, bytes: &[u8]) -> CommandResult {
         let mut stdout = std::io::stdout().lock();
         match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
             // The reader closed stdout, as in `pm status | head -1`.
@@ -85,7 +85,7 @@ impl Output {
 const WORD_MAX: u16 = 24;
 
 /// Formats a table without borders, as wide as the terminal unless that would break words.
-pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table
         .load_style(NOTHING)
@@ -122,7 +122,7 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
 }
 
 /// The time since `time`, in one unit.
-pub(crate) fn ago(time: Timestamp) -> String {
+pub fn ago(time: Timestamp) -> String {
     format!(
         "{} ago",
         Span::seconds((now().since(time).0 / 1000).max(1)).rounded()
@@ -130,7 +130,7 @@ pub(crate) fn ago(time: Timestamp) -> String {
 }
 
 /// When something ends or ended, in one unit.
-pub(crate) fn in_future(time: Timestamp) -> String {
+pub fn in_future(time: Timestamp) -> String {
     if time <= now() {
         return format!("ended {}", ago(time));
     }
@@ -143,7 +143,7 @@ pub(crate) fn until(time: Timestamp) -> String {
 }
 
 /// The name of an enum's variant in snake case, as in the API.
-pub(crate) fn variant_name<T: Serialize>(value: &T) -> String {
+pub fn variant_name<T: Serialize>(value: &T) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(text)) => text,
         Ok(other) => other.to_string(),
@@ -152,7 +152,7 @@ pub(crate) fn variant_name<T: Serialize>(value: &T) -> String {
 }
 
 /// A time in the local time zone, in a form that `--to` and `--since` accept.
-pub(crate) fn local(time: Timestamp) -> String {
+pub fn local(time: Timestamp) -> String {
     let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default();
     let zoned = exact.to_zoned(jiff::tz::TimeZone::system());
     zoned.strftime("%Y-%m-%d %H:%M:%S%:z").to_string()

@@ -20,7 +20,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Prints progress.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub struct Progress {
     mode: Mode,
     bar: RefCell<Option<ProgressBar>>,
     /// The task whose progress is printed in lines: its name and its size.
@@ -40,7 +40,7 @@ enum Mode {
 
 impl Progress {
     /// Chooses the kind of progress by the output's format and by what stderr is.
-    pub(crate) fn new(output: Output) -> Self {
+    pub fn new(output: Output) -> Self {
         let mode = if output.is_json() {
             Mode::Silent
         } else if std::io::stderr().is_terminal() {
@@ -56,7 +56,7 @@ impl Progress {
     }
 
     /// Prints a permanent line.
-    pub(crate) fn line(&self, text: &str) {
+    pub fn line(&self, text: &str) {
         self.print(printable(text));
     }
 
@@ -182,7 +182,7 @@ impl Drop for Progress {
 }
 
 /// Prints a line to stderr. Failures are ignored, because there is nowhere to report them.
-pub(crate) fn write_stderr(text: &str) {
+pub fn write_stderr(text: &str) {
     writeln!(std::io::stderr().lock(), "{text}").unwrap_or_default();
 }
 

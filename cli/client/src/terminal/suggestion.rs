@@ -12,7 +12,7 @@ pub(crate) fn typed_application(view: &ApplicationView) -> String {
 }
 
 /// The same for a name.
-pub(crate) fn with_workspace(application: &str, workspace: &WorkspaceStub) -> String {
+pub fn with_workspace(application: &str, workspace: &WorkspaceStub) -> String {
     match workspace.as_str() {
         DEFAULT_WORKSPACE => application.to_owned(),
         workspace => format!("{application} --workspace {workspace}"),

@@ -12,7 +12,8 @@ use common::id::{HostPattern, InstanceId, JobId, NodeId, NumberError, RunId, Ver
 use common::node::Role;
 use common::time::Span;
 
-pub(crate) fn port(text: &str) -> Result<u16, String> {
+/// Parses a port number.
+pub fn port(text: &str) -> Result<u16, String> {
     text.trim()
         .parse()
         .map_err(|_| format!("`{text}` is not a port number (0 to 65535)"))
@@ -25,7 +26,7 @@ pub(crate) fn count(text: &str) -> Result<u32, String> {
 }
 
 /// An IP address; IPv6 may be in brackets.
-pub(crate) fn address(text: &str) -> Result<IpAddr, String> {
+pub fn address(text: &str) -> Result<IpAddr, String> {
     let bare = text.trim().trim_start_matches('[').trim_end_matches(']');
     bare.parse()
         .map_err(|_| format!("`{text}` is not an IP address, such as 10.0.0.1 or fd00::1"))
@@ -38,7 +39,7 @@ pub(crate) fn hostname(text: &str) -> Result<HostPattern, String> {
 }
 
 /// Yes or no, in any of the usual words.
-pub(crate) fn boolean(text: &str) -> Result<bool, String> {
+pub fn boolean(text: &str) -> Result<bool, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
@@ -98,10 +99,10 @@ pub(crate) fn node(text: &str) -> Result<NodeArgument, String> {
 }
 
 /// The path that means standard input or output.
-pub(crate) const STANDARD_STREAM: &str = "-";
+pub const STANDARD_STREAM: &str = "-";
 
 /// A file or directory. Expands `~/`: a shell leaves it alone in `--data-dir=~/pm`, and `paasmaker.yml` has no shell.
-pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
+pub fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new()
         .try_map(|path| expand_tilde(path, std::env::var_os("HOME").map(PathBuf::from)))
 }
@@ -126,7 +127,8 @@ fn expand_tilde(path: PathBuf, home: Option<PathBuf>) -> Result<PathBuf, String>
     }
 }
 
-pub(crate) fn role(text: &str) -> Result<Role, String> {
+/// Parses the role of a node.
+pub fn role(text: &str) -> Result<Role, String> {
     match text.trim() {
         "pacemaker" => Ok(Role::Pacemaker),
         "heart" => Ok(Role::Heart),
@@ -139,7 +141,7 @@ pub(crate) fn role(text: &str) -> Result<Role, String> {
 
 /// A duration, written `30s`, `5m`, `1h` or `7d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Time(pub(crate) Span);
+pub struct Time(pub Span);
 
 impl FromStr for Time {
     type Err = String;

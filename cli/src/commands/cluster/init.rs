@@ -11,6 +11,11 @@ use std::collections::BTreeSet;
 
 use agent::{InitialSettings, NodeDirectory, NodePlan, NodeSettings, now, random_text};
 use clap::{Args, FromArgMatches as _};
+use client::commands::cluster::JoinCommand;
+use client::connection::credentials::log_in;
+use client::error::{CommandError, CommandResult, code};
+use client::terminal::output::{Output, in_future};
+use client::terminal::value::{self, Time};
 use common::digest::Digest;
 use common::id::{HostPattern, NodeId};
 use common::join_token::JoinToken;
@@ -20,13 +25,9 @@ use node::tls::Subject;
 use pacemaker::{Authority, AuthorityError, ClusterSettings, JoinTokenRecord};
 use serde::Serialize;
 
-use super::JoinCommand;
 use crate::configuration;
 use crate::configuration::flags::{ConfigurationArguments, NodeArguments};
-use crate::connection::credentials::log_in;
-use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::output::{Output, in_future};
-use crate::terminal::value::{self, Time};
+use crate::error::explain;
 
 /// Arguments of `pm cluster init`.
 #[derive(Debug, Args)]
@@ -112,15 +113,20 @@ fn create(
     let hostname = checked_hostname(&arguments.hostname)?;
     check_ttl(arguments.node_ttl.0)?;
     let settings = configuration::settings(&arguments.configuration, overrides.clone())?;
-    let directory = NodeDirectory::lock(&configuration::data_directory(&settings))?;
+    let directory =
+        NodeDirectory::lock(&configuration::data_directory(&settings)).map_err(explain)?;
     check_not_a_node(&directory)?;
     let plan = first_plan(settings)?;
-    let cluster: String = random_text()?.chars().take(CLUSTER_ID_CHARACTERS).collect();
+    let cluster: String = random_text()
+        .map_err(explain)?
+        .chars()
+        .take(CLUSTER_ID_CHARACTERS)
+        .collect();
     let authority = Authority::create(&cluster, now()).map_err(failed)?;
     let token = JoinToken {
         endpoints: vec![plan.advertise().to_string()],
         fingerprint: authority.fingerprint().map_err(failed)?,
-        secret: random_text()?,
+        secret: random_text().map_err(explain)?,
     };
     let initial = initial_settings(arguments, hostname, &token)?;
     // The certificate grants every role; the machine's settings choose among them.
@@ -132,17 +138,19 @@ fn create(
     let identity = authority
         .issue(&subject, now(), arguments.certificate_ttl.0)
         .map_err(failed)?;
-    let mut record = directory.record()?;
+    let mut record = directory.record().map_err(explain)?;
     record.node = Some(FIRST_NODE);
     record.remember(overrides, &plan);
-    directory.save_record(&record)?;
-    directory.save_pacemakers(&[plan.api()])?;
-    directory.save_initial_settings(&initial)?;
+    directory.save_record(&record).map_err(explain)?;
+    directory.save_pacemakers(&[plan.api()]).map_err(explain)?;
+    directory.save_initial_settings(&initial).map_err(explain)?;
     let administrator_token = initial.administrator_token;
     if !arguments.no_login {
         log_in(&plan.api(), &administrator_token, Some(&identity.authority))?;
     }
-    directory.save_identity(&identity, Some(&authority.key_pem()))?;
+    directory
+        .save_identity(&identity, Some(&authority.key_pem()))
+        .map_err(explain)?;
     let expires = now().after(arguments.token_ttl.0);
     let created = InitOutput {
         cluster,
@@ -157,7 +165,7 @@ fn create(
 
 /// The plan of the first machine, which is a pacemaker.
 fn first_plan(settings: NodeSettings) -> CommandResult<NodePlan> {
-    let plan = NodePlan::new(settings, &[])?;
+    let plan = NodePlan::new(settings, &[]).map_err(explain)?;
     if plan.roles.contains(&Role::Pacemaker) {
         return Ok(plan);
     }
@@ -177,7 +185,7 @@ fn initial_settings(
 ) -> CommandResult<InitialSettings> {
     Ok(InitialSettings {
         hostname,
-        administrator_token: random_text()?,
+        administrator_token: random_text().map_err(explain)?,
         settings: ClusterSettings {
             node_ttl: arguments.node_ttl.0,
             certificate_ttl: arguments.certificate_ttl.0,
@@ -217,7 +225,7 @@ fn failed(error: AuthorityError) -> CommandError {
 }
 
 fn check_not_a_node(directory: &NodeDirectory) -> CommandResult {
-    if directory.identity()?.is_none() {
+    if directory.identity().map_err(explain)?.is_none() {
         return Ok(());
     }
     Err(CommandError::new(

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use agent::{NodeDirectory, NodeSettings, now};
 use clap::{Args, ValueHint};
+use client::error::{CommandError, CommandResult, code};
+use client::terminal::output::{Output, ago};
+use client::terminal::{confirm, value};
 use common::time::Timestamp;
 use pacemaker::{LostMember, Survivor};
 use serde::Serialize;
@@ -12,9 +15,7 @@ use tokio::net::TcpStream;
 
 use crate::configuration;
 use crate::configuration::flags::ConfigurationArguments;
-use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::output::{Output, ago};
-use crate::terminal::{confirm, value};
+use crate::error::explain;
 
 /// Arguments of `pm cluster recover`.
 #[derive(Debug, Args)]
@@ -80,8 +81,9 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Command
     };
     let settings = configuration::settings(&arguments.configuration, overrides)?;
     // Stays locked to the end. Fails if an agent is running, because that holds the lock.
-    let directory = NodeDirectory::lock_existing(&configuration::data_directory(&settings))?;
-    let node = directory.record()?.node.ok_or_else(|| {
+    let directory =
+        NodeDirectory::lock_existing(&configuration::data_directory(&settings)).map_err(explain)?;
+    let node = directory.record().map_err(explain)?.node.ok_or_else(|| {
         CommandError::new(
             code::NOT_JOINED,
             ACTION,

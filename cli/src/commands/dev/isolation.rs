@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use client::connection::Connection;
 use common::assignment::{Files, Isolation};
-
-use crate::connection::Connection;
 
 /// The longest wait for the heart's first report, and the time between two looks.
 const TIMEOUT: Duration = Duration::from_secs(2);

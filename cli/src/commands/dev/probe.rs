@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use client::error::{CommandError, CommandResult};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::error::{CommandError, CommandResult};
 
 /// Applications that have passed their start check respond sooner than this.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);

@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use agent::dev::RunningNode;
+use client::error::{CommandError, CommandResult};
 use common::api::NoQuery;
 use common::api::certificates::{AuthorityRequest, LIST, NewAuthority, SET_AUTHORITY};
 use pacemaker_client::Client;
-
-use crate::error::{CommandError, CommandResult};
 
 /// The name of the file with the root certificate.
 pub(super) const FILE: &str = "root.pem";

@@ -3,63 +3,17 @@
 use std::path::PathBuf;
 
 use agent::{NodePlan, NodeSettings};
-use common::id::NodeId;
-use common::node::Role;
+use client::commands::machine::firewall::Firewall;
+use client::commands::machine::{MachineFacts, NodeFacts};
+use client::error::{CommandError, CommandResult};
 use common::time::Timestamp;
-use serde::{Deserialize, Serialize};
 
-use super::firewall::Firewall;
-use super::service::{self, InstalledProgram};
+use super::service;
 use crate::configuration::{self, flags::ConfigurationArguments};
-use crate::error::{CommandError, CommandResult};
+use crate::error::explain;
 
 /// The file in the data directory that marks a restore as under way.
 pub(super) const RESTORING: &str = "restoring";
-
-/// The state of a machine.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct MachineFacts {
-    /// The address or name at which other nodes reach it.
-    pub(crate) address: String,
-    pub(crate) node: Option<NodeFacts>,
-    pub(crate) program: InstalledProgram,
-    pub(crate) firewall: Firewall,
-    /// Its addresses on its default routes.
-    pub(crate) outgoing: Vec<std::net::IpAddr>,
-}
-
-/// A machine's part in its cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct NodeFacts {
-    pub(crate) id: NodeId,
-    pub(crate) cluster: String,
-    /// The certificate of the cluster's authority, in PEM.
-    pub(crate) authority: String,
-    pub(crate) roles: Vec<Role>,
-    pub(crate) api_port: u16,
-    /// The router's port for HTTP.
-    pub(crate) http_port: u16,
-    pub(crate) https_port: Option<u16>,
-    pub(crate) ssh_port: Option<u16>,
-    /// The first and the last port for instances.
-    pub(crate) instance_ports: (u16, u16),
-    /// The time of the backup whose restore began here, until that is complete.
-    pub(crate) restoring: Option<Timestamp>,
-}
-
-impl NodeFacts {
-    /// The ports of its router, if it has one.
-    pub(crate) fn router_ports(&self) -> Vec<u16> {
-        let ports = [self.http_port].into_iter().chain(self.https_port);
-        ports
-            .filter(|_| self.roles.contains(&Role::Router))
-            .collect()
-    }
-
-    pub(crate) fn is_pacemaker(&self) -> bool {
-        self.roles.contains(&Role::Pacemaker)
-    }
-}
 
 pub(super) fn inspect() -> CommandResult<MachineFacts> {
     service::check_systemd()?;
@@ -68,7 +22,7 @@ pub(super) fn inspect() -> CommandResult<MachineFacts> {
         Some((node, plan)) => (Some(node), plan),
         None => {
             check_kernel()?;
-            (None, NodePlan::new(configured()?, &[])?)
+            (None, NodePlan::new(configured()?, &[]).map_err(explain)?)
         }
     };
     Ok(MachineFacts {
@@ -86,7 +40,7 @@ pub(super) fn node() -> CommandResult<Option<NodeFacts>> {
 }
 
 fn stored() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
-    let Some((identity, record)) = agent::stored_node(&data_directory()?)? else {
+    let Some((identity, record)) = agent::stored_node(&data_directory()?).map_err(explain)? else {
         return Ok(None);
     };
     let mut settings = configured()?.or(record.given);
@@ -94,7 +48,7 @@ fn stored() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
     settings
         .roles
         .get_or_insert_with(|| identity.roles.iter().copied().collect());
-    let plan = NodePlan::new(settings, &[])?;
+    let plan = NodePlan::new(settings, &[]).map_err(explain)?;
     let restoring = std::fs::read_to_string(data_directory()?.join(RESTORING));
     let node = NodeFacts {
         restoring: restoring

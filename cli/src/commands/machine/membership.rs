@@ -8,21 +8,19 @@ use std::time::Duration;
 use std::{fs, io};
 
 use agent::{NodeDirectory, NodePlan, NodeSettings, random_text};
+use client::commands::token::PREFIX;
+use client::connection::access::GlobalArguments;
+use client::error::{CommandError, CommandResult, code};
 use common::api::tokens::{CREATE, CreateToken};
 use common::digest::Digest;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
-use futures_util::future::join_all;
-use node::tls::fetch_authority;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{facts, service};
 use crate::commands::cluster::init;
-use crate::commands::token::PREFIX;
-use crate::connection::Connection;
-use crate::connection::access::GlobalArguments;
-use crate::error::{CommandError, CommandResult, code};
+use crate::error::explain;
 
 /// The usual ports, each followed by the one to take if another program has it.
 const HTTP_PORTS: [u16; 2] = [80, 4253];
@@ -30,8 +28,6 @@ const HTTPS_PORTS: [u16; 2] = [443, 4254];
 const SSH_PORTS: [u16; 2] = [2222, 4252];
 /// The file in the data directory with the token of a join that is under way.
 const JOIN_TOKEN: &str = "join-token";
-/// The longest wait for a pacemaker to show that it is alive.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest wait for a leader after a pacemaker has started.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two attempts meanwhile.
@@ -45,13 +41,13 @@ pub(super) fn create(hostname: &str) -> CommandResult {
 pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>) -> CommandResult {
     let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
-    let directory = NodeDirectory::lock(&data)?;
+    let directory = NodeDirectory::lock(&data).map_err(explain)?;
     let marked = host::write_private(
         &data.join(facts::RESTORING),
         backup_time.0.to_string().as_bytes(),
     );
     marked.map_err(|error| CommandError::file("begin the restore", &error))?;
-    Ok(Box::pin(agent::restore(
+    Box::pin(agent::restore(
         &directory,
         agent::BackupInput {
             backup: &mut io::stdin().lock(),
@@ -60,7 +56,8 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
         settings,
         overrides,
     ))
-    .await?)
+    .await
+    .map_err(explain)
 }
 
 pub(super) fn end_restore() -> CommandResult {
@@ -68,20 +65,14 @@ pub(super) fn end_restore() -> CommandResult {
     removed.map_err(|error| CommandError::file("end the restore", &error))
 }
 
-/// The first of these addresses at which a pacemaker with this authority responds.
-pub(crate) async fn find_pacemaker(apis: &[String], fingerprint: &Digest) -> Option<String> {
-    let probes = apis.iter().map(async |api| {
-        let response = timeout(ANSWER_TIMEOUT, fetch_authority(api, fingerprint)).await;
-        matches!(response, Ok(Ok(_))).then(|| api.clone())
-    });
-    join_all(probes).await.into_iter().flatten().next()
-}
-
 /// Joins. If an interrupted run has made this machine a node, the cluster accepts only the token of that run.
 pub(super) async fn join(token: &Secret) -> CommandResult {
     let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
-    let (directory, saved) = (NodeDirectory::lock(&data)?, data.join(JOIN_TOKEN));
+    let (directory, saved) = (
+        NodeDirectory::lock(&data).map_err(explain)?,
+        data.join(JOIN_TOKEN),
+    );
     let failed = |error| CommandError::file("keep the join token", &error);
     let has_joined = match fs::read_to_string(&saved) {
         Ok(earlier) => agent::join(&directory, &earlier, &settings, &overrides)
@@ -91,7 +82,9 @@ pub(super) async fn join(token: &Secret) -> CommandResult {
     };
     if !has_joined {
         host::write_private(&saved, token.reveal().as_bytes()).map_err(failed)?;
-        agent::join(&directory, token.reveal(), &settings, &overrides).await?;
+        agent::join(&directory, token.reveal(), &settings, &overrides)
+            .await
+            .map_err(explain)?;
     }
     host::remove_if_present(&saved).map_err(failed)
 }
@@ -104,7 +97,9 @@ fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
         return Err(refuse(format!("it already is node {}", node.id)));
     }
     let configured = facts::configured()?;
-    let api = NodePlan::new(configured.clone(), &[])?.listen;
+    let api = NodePlan::new(configured.clone(), &[])
+        .map_err(explain)?
+        .listen;
     if let Err(error) = host::port::listen_on(api) {
         let next =
             "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";
@@ -141,8 +136,8 @@ pub(super) async fn create_token(
     ttl: Option<Span>,
     global: &GlobalArguments,
 ) -> CommandResult<Secret> {
-    let connection = Connection::for_node(&facts::data_directory()?, global)?;
-    let token = format!("{PREFIX}{}", random_text()?);
+    let connection = crate::commands::agent::connect(&facts::data_directory()?, global)?;
+    let token = format!("{PREFIX}{}", random_text().map_err(explain)?);
     let request = CreateToken {
         name,
         hash: Digest::of(token.as_bytes()),

@@ -8,18 +8,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use agent::handover;
-use serde::{Deserialize, Serialize};
+use client::commands::machine::{InstalledProgram, PREVIOUS, PROGRAMS, UPLOADED};
+use client::error::{CommandError, CommandResult};
+use client::terminal::progress::write_stderr;
 use tokio::time::Instant;
 
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::progress::write_stderr;
-
-/// The path of `pm` as `install.sh` installs it, and as the Debian package does.
-pub(crate) const PROGRAMS: [&str; 2] = ["/usr/local/bin/pm", "/usr/bin/pm"];
-/// The caller's `pm`, until it is installed.
-pub(crate) const UPLOADED: &str = "/usr/local/lib/paasmaker/pm.uploaded";
-/// The `pm` that ran before the last upgrade.
-pub(crate) const PREVIOUS: &str = "/usr/local/lib/paasmaker/pm.previous";
 pub(super) const UNIT: &str = "/etc/systemd/system/paasmaker.service";
 pub(super) const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
 /// The first line of a unit that may be replaced.
@@ -41,18 +34,6 @@ const SETTINGS: [&str; 6] = [
 const START_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time between two looks meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The `pm` that the service runs.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct InstalledProgram {
-    pub(crate) path: PathBuf,
-    /// The version of the agent; none if it is not running.
-    pub(crate) version: Option<String>,
-    /// True if the agent runs a copy of this very program.
-    pub(crate) is_this: bool,
-    /// True if the machine has the service, even if that is stopped.
-    pub(crate) has_unit: bool,
-}
 
 pub(super) fn check_systemd() -> CommandResult {
     if Path::new("/run/systemd/system").is_dir() {

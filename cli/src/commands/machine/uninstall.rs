@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use agent::{NodeDirectory, applications};
+use client::commands::machine::DataChoice;
+use client::error::{CommandError, CommandResult};
 use host::remove_if_present;
-use serde::{Deserialize, Serialize};
 
 use super::changes::{Changes, FORWARDING, PROGRAM, RECORD, REDIS_MASK, SETTINGS};
 use super::{facts, service};
-use crate::error::{CommandError, CommandResult};
+use crate::error::explain;
 
 const POSTGRES_SETTING: &str = "/etc/postgresql-common/createcluster.d/paasmaker.conf";
 /// The directory with uploaded and earlier programs.
@@ -34,13 +35,6 @@ const NODE_ENTRIES: [&str; 16] = [
     "node.json",
 ];
 
-/// The choice between keeping and deleting the data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum DataChoice {
-    Keep,
-    Delete,
-}
-
 /// Uninstalls, and returns one phrase for each thing that is left.
 pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
     let failed = |error| CommandError::file("uninstall pm", &error);
@@ -53,9 +47,12 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
     let _lock = data
         .exists()
         .then(|| NodeDirectory::lock(&data))
-        .transpose()?;
+        .transpose()
+        .map_err(explain)?;
     let heart = data.join("heart");
-    applications::stop(&applications::running(&heart)).await?;
+    applications::stop(&applications::running(&heart))
+        .await
+        .map_err(explain)?;
     heart::mesh::stop(&heart).map_err(failed)?;
     let mut left = restore_kernel(changes.as_ref(), &heart).map_err(failed)?;
     heart::remove_firewall_rules().map_err(failed)?;

@@ -17,6 +17,7 @@ use serde::Deserialize;
 const EDGES: &[(&str, &[&str])] = &[
     ("common", &[]),
     ("host", &[]),
+    ("version", &[]),
     ("testing", &["host"]),
     (
         "workspace-features",
@@ -78,20 +79,32 @@ const EDGES: &[(&str, &[&str])] = &[
             "node",
             "pacemaker-client",
             "router",
+            "version",
+        ],
+    ),
+    (
+        "client",
+        &[
+            "common",
+            "host",
+            "node",
+            "package",
+            "pacemaker-client",
+            "project",
+            "version",
         ],
     ),
     (
         "paasmaker",
         &[
             "agent",
+            "client",
             "common",
             "heart",
             "host",
-            "package",
             "pacemaker",
             "node",
             "pacemaker-client",
-            "project",
             "service-tools",
             "static-site",
         ],
@@ -142,9 +155,9 @@ const IMPURE: [&str; 22] = [
 
 /// Outside crates that belong to a few of ours, each with them.
 const CONFINED: [(&str, &[&str]); 6] = [
-    ("clap", &["paasmaker", "service-tools"]),
-    ("clap_complete", &["paasmaker"]),
-    ("clap_mangen", &["paasmaker"]),
+    ("clap", &["client", "paasmaker", "service-tools"]),
+    ("clap_complete", &["client"]),
+    ("clap_mangen", &["client"]),
     ("anyhow", &["agent", "integration", "smoke"]),
     ("openraft", &["pacemaker-raft"]),
     ("openraft-rt", &["pacemaker-raft"]),
@@ -161,7 +174,6 @@ const ROUTER_FOLDERS: [&str; 5] = ["connections", "http", "statistics", "table",
 const FOLDERS_WITH_CYCLES: &[&str] = &[
     "cli/service-tools/src/directory",
     "cli/service-tools/src/dump",
-    "cli/src/commands/deploy",
     "common/node/src/tls",
     "common/src/api",
     "common/src/application",
@@ -474,6 +486,49 @@ fn crates_use_only_allowed_dependencies() {
     }
 }
 
+/// A9
+#[test]
+fn client_depends_on_no_role_even_indirectly() {
+    let packages = packages();
+    let (mut reached, mut pending) = (BTreeSet::new(), vec!["client".to_owned()]);
+
+    while let Some(name) = pending.pop() {
+        if let Some(package) = packages.iter().find(|package| package.name == name)
+            && reached.insert(name)
+        {
+            pending.extend(names(package, |dependency| dependency.kind.is_none()));
+        }
+    }
+
+    assert_eq!(
+        Vec::from_iter(reached).join(" "),
+        "client common host node pacemaker-client package project version"
+    );
+}
+
+#[test]
+fn only_the_listed_files_choose_code_by_the_system() {
+    let sources = sources();
+
+    let found = violations(&sources, |source| {
+        source.path.contains("/src/") && source.code().contains("target_os")
+    });
+
+    assert_eq!(
+        found,
+        [
+            "cli/client/src/system.rs",
+            "cli/src/main.rs",
+            "common/host/src/lib.rs",
+            "common/node/src/lib.rs",
+            "common/package/src/lib.rs",
+            "pacemaker/client/src/lib.rs",
+            "pacemaker/client/src/transport/http.rs",
+            "pacemaker/client/src/transport.rs",
+        ]
+    );
+}
+
 #[test]
 fn pure_crates_list_no_runtime_no_clock_and_no_randomness() {
     let packages = packages();
@@ -550,7 +605,8 @@ fn modules_have_no_import_cycles() {
         folders.extend(ROUTER_FOLDERS.iter().filter(|_| name == "router"));
         let mut remaining = imports(&sources, &directory, &folders);
         assert!(
-            !remaining.is_empty() || ["smoke", "workspace-features"].contains(&name.as_str()),
+            !remaining.is_empty()
+                || ["smoke", "version", "workspace-features"].contains(&name.as_str()),
             "{name} has no modules"
         );
         keep_cycles(&mut remaining);

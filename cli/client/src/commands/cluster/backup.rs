@@ -1,12 +1,9 @@
 //! `pm cluster backup`: backs up the running cluster to a file or to the bucket.
 
-pub(crate) mod check;
-mod lines;
+pub mod lines;
 mod services;
-mod source;
 
-use std::fs::File;
-use std::io::{self, BufReader, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
@@ -22,11 +19,9 @@ use common::secret::Secret;
 use common::size::ByteSize;
 use common::time::Span;
 use futures_util::StreamExt as _;
-use pacemaker::ClusterBackup;
 use serde_json::json;
 
 pub(super) use self::lines::RestoreLines;
-pub(crate) use self::source::{BackupSource, CheckedBackup};
 use crate::commands::login::Secrets;
 use crate::commands::service::write_out;
 use crate::connection::Connection;
@@ -142,6 +137,8 @@ async fn download(
     path: &Path,
 ) -> CommandResult {
     let action = format!("back up the cluster to {}", path.display());
+    let instead = "`pm cluster backup - > FILE` writes the backup without checking it; keep that file private";
+    let server = crate::program::server("check a downloaded backup", instead)?;
     let failed = |error: io::Error| CommandError::file(&action, &error);
     let directory = directory_of(path);
     if path.exists() && !path.is_file() {
@@ -170,39 +167,33 @@ async fn download(
             .write_all(&chunk.map_err(connection.failed(&action))?)
             .map_err(failed)?;
     }
-    let backup = read(partial.path(), &action)?;
+    let missing = (server.verify_backup)(partial.path(), &action)?;
     let size = partial.as_file().metadata().map_err(failed)?.len();
     partial.as_file().sync_all().map_err(failed)?;
     partial.persist(path).map_err(|error| failed(error.error))?;
     host::sync_directory(directory).map_err(failed)?;
-    let result = json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": backup.missing_packages() });
+    let result =
+        json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": missing });
     connection.print(&result, |_| {
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
             path.display(),
             ByteSize(size),
-            missing_packages(&backup).unwrap_or_default()
+            missing_packages(missing).unwrap_or_default()
         )
     })
 }
 
-fn directory_of(path: &Path) -> &Path {
+/// The directory that contains a file.
+pub fn directory_of(path: &Path) -> &Path {
     path.parent()
         .filter(|parent| *parent != Path::new(""))
         .unwrap_or_else(|| Path::new("."))
 }
 
-/// Reads and checks a backup.
-fn read(path: &Path, action: &str) -> CommandResult<ClusterBackup> {
-    let file = File::open(path).map_err(|error| CommandError::file(action, &error))?;
-    let backup = ClusterBackup::read(BufReader::new(file), None);
-    backup.map_err(|error| CommandError::new(code::FILE, action, host::error_chain(&error)))
-}
-
 /// A notice about the packages that a backup lacks.
-pub(crate) fn missing_packages(backup: &ClusterBackup) -> Option<String> {
-    let count = Some(backup.missing_packages()).filter(|count| *count > 0)?;
-    Some(format!(
+pub(crate) fn missing_packages(count: usize) -> Option<String> {
+    (count > 0).then(|| format!(
         "notice: the backup lacks {count} of the packages, because no pacemaker had them or the bucket has lost them. Deploy or back up their applications again."
     ))
 }

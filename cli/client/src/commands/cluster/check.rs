@@ -32,7 +32,7 @@ pub(crate) struct CheckArguments {
         value_name = "HOST:PORT",
         default_value = "example.com:443"
     )]
-    check_target: agent::Endpoint,
+    check_target: common::node_settings::Endpoint,
 }
 
 /// The result of one check.
@@ -217,7 +217,7 @@ async fn examine(
 }
 
 /// Interprets the lines that `trial.sh` has printed.
-fn inside(node: &Node, log: &str, target: &agent::Endpoint) -> Vec<Finding> {
+fn inside(node: &Node, log: &str, target: &common::node_settings::Endpoint) -> Vec<Finding> {
     let id = node.id;
     let expect = |line: &str, check, fix: String| {
         Finding::new(

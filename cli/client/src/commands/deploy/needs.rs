@@ -4,7 +4,6 @@
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use agent::random_text;
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
 };
@@ -21,6 +20,7 @@ use project::{Existing, ExistingType, Generation};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::manifest::Manifest;
+use crate::system::random_text;
 use crate::terminal::suggestion::with_workspace;
 
 /// The existing parts of an application. The flag is false if it runs without a plan, or if the cluster is too old for one.

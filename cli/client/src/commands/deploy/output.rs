@@ -9,15 +9,17 @@ use serde::Serialize;
 
 /// The result of `pm deploy`.
 #[derive(Debug, Serialize)]
-pub(crate) struct DeployOutput {
-    pub(crate) application: ApplicationName,
-    pub(crate) version: VersionNumber,
+pub struct DeployOutput {
+    /// The name of the application.
+    pub application: ApplicationName,
+    /// The number of its release.
+    pub version: VersionNumber,
     /// The job that deployed it; `None` if nothing had changed.
     pub(crate) job: Option<JobId>,
     /// False if `--detach` skipped the wait for the end.
     pub(crate) is_finished: bool,
     /// The URLs of the application.
-    pub(crate) urls: Vec<String>,
+    pub urls: Vec<String>,
     /// The parts of the manifest that have no effect yet.
     pub(crate) notices: Vec<Notice>,
     /// Warnings about files that were left out of the package, or included by mistake.

@@ -11,7 +11,6 @@ use common::assignment::PackageReference;
 use common::id::ApplicationName;
 use common::size::ByteSize;
 use package::{Contents, Exemptions, GitIgnored, PMIGNORE, PackError, SkippedFile};
-use static_site::unsupported_rules;
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -233,6 +232,10 @@ fn check_mounted(contents: &Contents, mounted: &[PathBuf], action: &str) -> Comm
 
 /// Notices about paths that sites forbid to everyone, because their rules cannot be evaluated.
 fn forbidden_notices(directory: &Path, spec: &VersionSpec) -> Vec<String> {
+    // Without the web server, only the site's log has these notices.
+    let Some(server) = crate::program::Program::current().server else {
+        return Vec::new();
+    };
     let types = spec.instance_types.iter();
     let roots: BTreeSet<&str> = types
         .filter_map(|spec| match &spec.runtime.program {
@@ -243,7 +246,7 @@ fn forbidden_notices(directory: &Path, spec: &VersionSpec) -> Vec<String> {
     let roots = roots.into_iter().map(|root| directory.join(root));
     // Without the dot of `document_root: .`.
     let roots = roots.map(|root| root.components().collect::<PathBuf>());
-    let notices = roots.flat_map(|root| unsupported_rules(&root));
+    let notices = roots.flat_map(|root| (server.unsupported_rules)(&root));
     notices.take(FORBIDDEN_LISTED).collect()
 }
 

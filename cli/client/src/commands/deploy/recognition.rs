@@ -179,7 +179,7 @@ fn toolchains<'a>(
     (may_begin || current.iter().any(|tool| !tool.is_installed)).then(|| Toolchains {
         current,
         available: &[],
-        prefers_installed_at: has(Capability::OwnTools).then(agent::now),
+        prefers_installed_at: has(Capability::OwnTools).then(crate::system::now),
     })
 }
 

@@ -53,7 +53,7 @@ pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Dep
 
 impl Deployment {
     /// The deployment of a directory, without any flags.
-    pub(crate) fn of_directory(directory: PathBuf) -> Self {
+    pub fn of_directory(directory: PathBuf) -> Self {
         Self {
             arguments: DeployArguments {
                 directory,

@@ -7,7 +7,7 @@ use common::digest::Digest;
 use super::package::Package;
 use super::plan::Plan;
 use super::recognition::ClusterSupport;
-use super::{Deployment, Skip, find, settings};
+use super::{Deployment, Skip, find, older_cluster};
 use crate::connection::queue::{wait_for, when_idle};
 use crate::connection::review::STALE;
 use crate::connection::{Connection, idempotency_key};
@@ -28,7 +28,7 @@ impl Start<'_> {
         mut request: DeployRequest,
     ) -> CommandResult<JobStarted> {
         if self.plan.support == ClusterSupport::Older {
-            settings::store_separately(self.connection, self.plan).await?;
+            older_cluster::store_settings(self.connection, self.plan).await?;
         }
         loop {
             request.confirms = None;

@@ -1,6 +1,5 @@
 //! `pm env set`: sets variables, and asks for the values of secrets.
 
-use agent::random_text;
 use clap::Args;
 use common::api::settings::SettingChange;
 use common::credentials::references::{has_reference, reveals_secret};
@@ -12,6 +11,7 @@ use super::{SettingTarget, change};
 use crate::commands::login::Secrets;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, CommandResult};
+use crate::system::random_text;
 use crate::terminal::session;
 use crate::terminal::suggestion::with_workspace;
 

@@ -13,20 +13,21 @@ const LINE_MAX_BYTES: u64 = 4096;
 
 /// Prompts for secrets.
 #[derive(Debug)]
-pub(crate) struct Secrets {
+pub struct Secrets {
     /// Completes "could not …".
     action: String,
 }
 
 impl Secrets {
-    pub(crate) fn new(action: &str) -> Self {
+    /// Prepares the prompts for an action, which errors name.
+    pub fn new(action: &str) -> Self {
         Self {
             action: action.to_owned(),
         }
     }
 
     /// Reads one secret.
-    pub(crate) fn ask(&mut self, label: &str) -> CommandResult<Secret> {
+    pub fn ask(&mut self, label: &str) -> CommandResult<Secret> {
         if io::stdin().is_terminal() {
             let typed = rpassword::prompt_password(format!("{label}: "));
             let typed = typed.map_err(|error| CommandError::file(&self.action, &error))?;

@@ -2,7 +2,6 @@
 
 use std::io::IsTerminal as _;
 
-use agent::random_text;
 use common::api::account::CODE_REQUIRED;
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
 use common::api::users::PROVIDER;
@@ -15,6 +14,7 @@ use super::secrets::Secrets;
 use super::{LoginTarget, Logins};
 use crate::commands::token::PREFIX;
 use crate::error::{CommandError, CommandResult, code};
+use crate::system::random_text;
 
 /// How a person proves who they are.
 #[derive(Clone, Debug)]

@@ -8,14 +8,12 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
-use super::service::run;
-
 /// The time after which a connection counts as dropped: long enough to send its first packet twice.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The firewall that is active on a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Firewall {
+pub enum Firewall {
     Ufw,
     Firewalld,
     /// With the family, table and name of its chain for input.
@@ -27,9 +25,12 @@ pub(crate) enum Firewall {
 
 impl Firewall {
     /// Front ends come first, because they would overwrite rules that are added behind their backs.
-    pub(super) fn find() -> Self {
+    pub fn find() -> Self {
         let output_of = |program, arguments: &[&str]| {
-            run(Command::new(program).args(arguments)).unwrap_or_default()
+            let output = Command::new(program).args(arguments).output().ok();
+            let output = output.filter(|output| output.status.success());
+            String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default())
+                .into_owned()
         };
         if output_of("ufw", &["status"]).contains("Status: active") {
             Self::Ufw
@@ -110,7 +111,7 @@ fn dropping_chain(rules: &str) -> Option<String> {
 
 /// The addresses that do not respond at all, or are administratively prohibited. A refusal comes from the machine
 /// itself, so the way there is open.
-pub(crate) async fn find_blocked(addresses: Vec<(String, u16)>) -> Vec<(String, u16)> {
+pub async fn find_blocked(addresses: Vec<(String, u16)>) -> Vec<(String, u16)> {
     let probes = addresses.into_iter().map(async |(host, port)| {
         let connecting =
             tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), port)));

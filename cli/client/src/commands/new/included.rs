@@ -1,4 +1,4 @@
-//! The templates that are part of `pm`, from `cli/templates`.
+//! The templates that are part of `pm`, from `cli/client/templates`.
 
 macro_rules! template {
     ($name:literal: $($path:literal),+) => {

@@ -1,6 +1,5 @@
 //! `pm repository connect`: connects an application to a repository, and says what is left to do there.
 
-use agent::random_text;
 use clap::{Args, ValueHint};
 use common::api::NoQuery;
 use common::api::repositories::{CONNECT, ConnectRepository, RepositoryView, VIEW};
@@ -15,6 +14,7 @@ use super::keys::{self, KeyArguments};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
+use crate::system::random_text;
 use crate::terminal::suggestion::with_workspace;
 use crate::terminal::value;
 

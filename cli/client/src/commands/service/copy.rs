@@ -5,11 +5,10 @@ use common::api::applications::{ApplicationView, ServiceView};
 use common::api::services::{BackupView, CopyView};
 use common::id::ServiceName;
 use serde_json::json;
-use service_tools::ClientTask;
 
 use super::orders::Service;
 use super::replace::DataSource;
-use super::{ServiceTarget, run_client, run_client_with};
+use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::typed_application;

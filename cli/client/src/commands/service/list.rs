@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use agent::now;
 use common::api::applications::ServiceView;
 use common::api::recovery::ArchiveView;
 use common::api::services::{EarlierFiles, OrderView, SIZES};
@@ -18,6 +17,7 @@ use serde::Serialize;
 use super::{ServiceTarget, choose, recover};
 use crate::connection::Connection;
 use crate::error::CommandResult;
+use crate::system::now;
 use crate::terminal::output::{ago, local, table, until};
 use crate::terminal::suggestion::{typed_application, with_workspace};
 

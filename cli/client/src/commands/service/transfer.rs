@@ -19,11 +19,10 @@ use common::text::decode;
 use flate2::bufread::MultiGzDecoder;
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Input;
-use service_tools::ClientTask;
 use tokio::sync::mpsc;
 
 use super::orders::make_temporary;
-use super::{ServiceTarget, run_client, run_client_with};
+use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::typed_application;

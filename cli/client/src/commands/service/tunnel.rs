@@ -11,12 +11,11 @@ use common::frames::{FrameKind, Frames, frame};
 use common::id::{ApplicationId, ApplicationName, ServiceName};
 use futures_util::{Stream, StreamExt as _, stream};
 use pacemaker_client::Client;
-use service_tools::ClientTask;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::io::ReaderStream;
 
-use super::{ServiceTarget, find, request};
+use super::{ClientTask, ServiceTarget, find, request};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;

@@ -1,7 +1,7 @@
 //! Gets access to the cluster from root on its first pacemaker.
 
-use agent::{Endpoint, random_text};
 use common::api::{NoQuery, tokens, users};
+use common::node_settings::Endpoint;
 use common::secret::Secret;
 use common::time::Span;
 
@@ -12,6 +12,7 @@ use crate::connection::Connection;
 use crate::connection::access::{Access, GlobalArguments};
 use crate::connection::credentials::{Logins, log_in};
 use crate::error::{CommandError, CommandResult};
+use crate::system::random_text;
 use crate::terminal::output::Output;
 
 /// The lifetime of a restore's token. If a restore takes longer, the same command continues it.

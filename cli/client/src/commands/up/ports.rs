@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use agent::Endpoint;
 use common::node::{Node, NodeState, Role};
+use common::node_settings::Endpoint;
 
 use super::ACTION;
 use super::server::Server;
@@ -73,7 +73,7 @@ pub(super) async fn check_between(
             continue;
         }
         let (first, last) = known.map_or_else(
-            || heart::config::DEFAULT_PORTS.into_inner(),
+            || common::node_settings::DEFAULT_PORTS.into_inner(),
             |(_, facts)| facts.instance_ports,
         );
         let firewall = known.map_or(&Firewall::Elsewhere, |(server, _)| &server.facts.firewall);

@@ -6,6 +6,7 @@
 mod services;
 
 use std::collections::BTreeSet;
+use std::io::Seek as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,10 +18,11 @@ use tokio::time::Instant;
 
 use super::server::Server;
 use super::{POLL_INTERVAL, UpArguments};
-use crate::commands::cluster::backup::{self, BackupSource, CheckedBackup};
+use crate::commands::cluster::backup;
 use crate::commands::machine::{NodeFacts, Step, find_pacemaker};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
+use crate::program::{self, BackupOpener, RestorableBackup};
 use crate::terminal::confirm;
 use crate::terminal::output::ago;
 use crate::terminal::progress::Progress;
@@ -31,16 +33,17 @@ const DOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A backup that was checked.
 pub(super) struct Restore {
-    source: BackupSource,
-    checked: CheckedBackup,
+    source: BackupOpener,
+    checked: RestorableBackup,
 }
 
 impl Restore {
     /// Checks the whole backup before any server is touched.
     pub(super) async fn open(path: &Path) -> CommandResult<Self> {
-        let source = BackupSource::of(path)?;
+        let instead = "install pm on the new server or on another Linux machine, and run `pm up --restore` there";
+        let source = (program::server(ACTION, instead)?.backup_source)(path)?;
         Ok(Self {
-            checked: source.open(None).await?,
+            checked: source(None).await?,
             source,
         })
     }
@@ -50,27 +53,20 @@ impl Restore {
         let begun = servers
             .iter()
             .find_map(|server| server.facts.node.as_ref()?.restoring);
-        if self.checked.bucket.is_some()
-            && begun.is_some_and(|at| at != self.checked.backup.created_at())
-        {
-            self.checked = self.source.open(begun).await?;
+        if self.checked.bucket.is_some() && begun.is_some_and(|at| at != self.checked.created_at) {
+            self.checked = (self.source)(begun).await?;
         }
         Ok(())
     }
 
     /// The nodes in the backup.
     pub(super) fn former_nodes(&self) -> Vec<common::node::Node> {
-        self.checked.backup.nodes()
+        self.checked.nodes.clone()
     }
 
     /// The numbers of the nodes in the backup.
     pub(super) fn nodes(&self) -> BTreeSet<u64> {
-        self.checked
-            .backup
-            .nodes()
-            .iter()
-            .map(|node| node.id.0)
-            .collect()
+        self.checked.nodes.iter().map(|node| node.id.0).collect()
     }
 
     /// Refuses servers that are in use and a cluster that is still alive, and asks for confirmation.
@@ -87,7 +83,7 @@ impl Restore {
         };
         let has_started = used().any(|(_, node)| self.has_started_on(node));
         let is_foreign = |node: &NodeFacts| {
-            node.cluster != self.checked.backup.cluster() || self.nodes().contains(&node.id.0)
+            node.cluster != self.checked.cluster || self.nodes().contains(&node.id.0)
         };
         if let Some((server, node)) = used().find(|(_, node)| !has_started || is_foreign(node)) {
             let reason = format!(
@@ -106,7 +102,7 @@ impl Restore {
             .skipped
             .iter()
             .map(|reason| format!("notice: {reason}"));
-        for notice in skipped.chain(backup::missing_packages(&self.checked.backup)) {
+        for notice in skipped.chain(backup::missing_packages(self.checked.missing_packages)) {
             progress.line(&notice);
         }
         if arguments.yes {
@@ -114,7 +110,7 @@ impl Restore {
         }
         let warning = format!(
             "The cluster will be as it was {}. Those of its {} machines that do not respond will be removed, and their data restored from the newest copies.",
-            ago(self.checked.backup.created_at()),
+            ago(self.checked.created_at),
             self.nodes().len()
         );
         confirm::ask(
@@ -126,17 +122,15 @@ impl Restore {
     }
 
     fn has_started_on(&self, node: &NodeFacts) -> bool {
-        node.restoring == Some(self.checked.backup.created_at())
+        node.restoring == Some(self.checked.created_at)
     }
 
     /// Refuses if an old pacemaker responds. A private address may only be reachable from the server.
     async fn check_old_cluster_down(&self, server: &Server<'_>) -> CommandResult {
-        let mut nodes = self.checked.backup.nodes();
+        let mut nodes = self.checked.nodes.clone();
         nodes.retain(|node| node.description.roles.contains(&Role::Pacemaker));
         let apis: Vec<String> = nodes.into_iter().map(|node| node.description.api).collect();
-        let fingerprint = self.checked.authority.fingerprint();
-        let fingerprint =
-            fingerprint.map_err(|error| CommandError::failed(ACTION, host::error_chain(&error)))?;
+        let fingerprint = self.checked.fingerprint.clone();
         let from_client = find_pacemaker(&apis, &fingerprint).await;
         let from_server: Option<String> =
             server.run_step(&Step::FindPacemaker { apis, fingerprint })?;
@@ -152,14 +146,10 @@ impl Restore {
 
     /// Makes a server the first node.
     pub(super) fn send_to(&self, server: &Server<'_>) -> CommandResult {
-        let file = self
-            .checked
-            .file()
+        let mut file = &self.checked.file;
+        file.rewind()
             .map_err(|error| CommandError::file(ACTION, &error))?;
-        let (backup_time, passphrase) = (
-            self.checked.backup.created_at(),
-            self.checked.passphrase.clone(),
-        );
+        let (backup_time, passphrase) = (self.checked.created_at, self.checked.passphrase.clone());
         server.run_step_with(
             &Step::Restore {
                 made: backup_time,
@@ -192,8 +182,7 @@ impl Restore {
                 .await;
             removed.map_err(connection.failed(format!("remove node {node}")))?;
         }
-        let is_complete =
-            services::restore_missing(connection, self.checked.backup.created_at()).await?;
+        let is_complete = services::restore_missing(connection, self.checked.created_at).await?;
 
         if is_complete && let Err(error) = resume_backups(connection).await {
             connection.warn(format!(

@@ -3,7 +3,6 @@
 //! Using `ssh` itself keeps the user's keys, agent, jump hosts and known hosts. Its shell only sees fixed scripts.
 
 use std::fmt;
-use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,17 +13,16 @@ use common::launch::quoted;
 use common::size::ByteSize;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
+use version::VERSION;
 
-use crate::commands::machine::service::{PROGRAMS, UPLOADED};
-use crate::commands::machine::{MachineFacts, Step, StepError};
+use super::programs::{NAME_THE_RELEASE, ServerPrograms};
+use crate::commands::machine::{MachineFacts, PROGRAMS, Step, StepError, UPLOADED};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
 /// The environment on a server. The caller's variables must not configure its node.
 const ENVIRONMENT: &str =
     "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// This program, even if its file is replaced in the meantime.
-const CURRENT_EXE: &str = "/proc/self/exe";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
 
@@ -54,10 +52,9 @@ pub(super) async fn with_attempts<T>(
     }
 }
 
-/// Brings this program to servers.
+/// Brings the `pm` of this release to servers.
 pub(super) struct Uploader {
-    /// The SHA-256 of this program.
-    digest: Digest,
+    programs: ServerPrograms,
     ssh_config: Option<PathBuf>,
     /// The sockets of shared connections, so that `ssh` asks for a password only once.
     sockets: TempDir,
@@ -72,10 +69,10 @@ struct Shell<'a> {
     sudo: &'static str,
 }
 
-/// A machine that has this program.
+/// A machine that has the `pm` of this release.
 pub(super) struct Server<'a> {
     shell: Shell<'a>,
-    /// The path of this program there.
+    /// The path of that program.
     program: PathBuf,
     /// The host that `ssh` connects to.
     host: Option<String>,
@@ -88,7 +85,7 @@ impl Uploader {
     pub(super) fn new(ssh_config: Option<PathBuf>) -> CommandResult<Self> {
         let failed = |error| CommandError::file("prepare the upload of pm", &error);
         Ok(Self {
-            digest: Digest::of(&std::fs::read(CURRENT_EXE).map_err(failed)?),
+            programs: ServerPrograms::new().map_err(failed)?,
             ssh_config,
             // Not in TMPDIR, because the path of a socket must be short.
             sockets: tempfile::tempdir_in("/tmp").map_err(failed)?,
@@ -113,7 +110,7 @@ impl Uploader {
         Ok(servers)
     }
 
-    /// Connects to a machine, uploads this program unless it is there, and inspects the machine.
+    /// Connects to a machine, uploads its program unless it is there, and inspects the machine.
     pub(super) async fn connect(
         &self,
         destination: Option<String>,
@@ -135,15 +132,13 @@ impl Uploader {
                 .lines()
                 .find_map(|line| Some(line.strip_prefix(label)?.trim()))
         };
-        let (theirs, ours) = (
-            value("system").unwrap_or_default(),
-            format!("Linux {}", std::env::consts::ARCH),
-        );
-        if theirs != ours {
-            let reason = format!("it runs {theirs}, but this pm is for {ours}");
-            return Err(CommandError::failed(action, reason)
-                .next("install pm there, and run it on the server itself"));
-        }
+        let system = value("system").unwrap_or_default();
+        let Some(architecture) = system.strip_prefix("Linux ") else {
+            let reason = format!("it runs {system}, but a server needs Linux");
+            return Err(CommandError::new(code::NEEDS_LINUX, action, reason)
+                .next("name a Linux server: `pm up USER@HOST`"));
+        };
+        let wanted = self.programs.find(architecture).await?;
         if value("user") != Some("0") {
             shell.sudo = if shell.destination.is_some() {
                 "sudo -n "
@@ -151,14 +146,18 @@ impl Uploader {
                 "sudo "
             };
         }
-        let program = match value(self.digest.as_str()) {
+        let program = match value(wanted.digest.as_str()) {
             Some(path) => path.into(),
             None => {
+                let bytes = wanted.bytes(progress).await?;
                 // The first connection is not repeated: a wrong key must not get the user banned.
-                let upload = || self.upload(&shell, progress, &action);
+                let upload = || shell.upload(bytes, &wanted.digest, progress);
                 with_attempts(upload(), progress, async || upload()).await?
             }
         };
+        if !wanted.is_current_exe() {
+            shell.check_version(&program, &action)?;
+        }
         Ok(Server {
             facts: shell.run_step(&program, &Step::Inspect, io::empty())?,
             host: shell.host(),
@@ -167,28 +166,40 @@ impl Uploader {
             program,
         })
     }
-
-    fn upload(
-        &self,
-        shell: &Shell<'_>,
-        progress: &Progress,
-        action: &str,
-    ) -> CommandResult<PathBuf> {
-        let program =
-            File::open(CURRENT_EXE).map_err(|error| CommandError::file(action, &error))?;
-        let size = program.metadata().map_or(0, |file| file.len());
-        progress.line(&format!("{shell}: uploading pm ({})", ByteSize(size)));
-        let script = format!(
-            "set -e; umask 022; file={UPLOADED}; mkdir -p ${{file%/*}}; cat >$file.partial; \
-             echo {}'  '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file",
-            self.digest
-        );
-        shell.run(&script, program, action)?;
-        Ok(UPLOADED.into())
-    }
 }
 
 impl Shell<'_> {
+    /// Refuses a program of another release, whose steps may mean something else.
+    fn check_version(&self, program: &Path, action: &str) -> CommandResult {
+        let script = format!(
+            "echo; exec {} --version",
+            quoted(&program.to_string_lossy())
+        );
+        let output = self.run(&script, io::empty(), action)?;
+        let found = output.lines().last().unwrap_or_default();
+        if found.strip_prefix("pm ") == Some(VERSION) {
+            return Ok(());
+        }
+        let reason = format!("the release has {found}, but this is pm {VERSION}");
+        Err(CommandError::failed(action, reason).next(NAME_THE_RELEASE))
+    }
+
+    fn upload(
+        &self,
+        program: &[u8],
+        digest: &Digest,
+        progress: &Progress,
+    ) -> CommandResult<PathBuf> {
+        let size = ByteSize(program.len() as u64);
+        progress.line(&format!("{self}: uploading pm ({size})"));
+        let script = format!(
+            "set -e; umask 022; file={UPLOADED}; mkdir -p ${{file%/*}}; cat >$file.partial; \
+             echo {digest}'  '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file"
+        );
+        self.run(&script, program, &format!("install pm on {self}"))?;
+        Ok(UPLOADED.into())
+    }
+
     fn ssh(&self, options: &[&str], destination: &str) -> Command {
         let mut command = Command::new("ssh");
         if let Some(config) = &self.uploader.ssh_config {
@@ -330,7 +341,7 @@ impl Server<'_> {
         Ok(())
     }
 
-    /// True if its agent runs this very program.
+    /// True if its agent runs the very program that an upgrade would install.
     pub(super) fn is_up_to_date(&self) -> bool {
         self.facts.program.is_this
     }

@@ -1,19 +1,19 @@
 //! `pm cluster upgrade`: installs this program on every machine, one at a time, and checks the cluster after each.
 
-use agent::VERSION;
 use common::api::network;
 use common::id::NodeId;
 use common::launch::quoted;
 use common::protocol::ProtocolVersion;
 use serde_json::json;
 use tokio::time::Instant;
+use version::VERSION;
 
 use super::health::{ClusterHealth, HealthyInstances};
 use super::rolling::RollingChange;
 use super::server::{Server, Uploader};
 use crate::commands::cluster::UpgradeArguments;
+use crate::commands::machine::PREVIOUS;
 use crate::commands::machine::Step;
-use crate::commands::machine::service::PREVIOUS;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::{CommandError, CommandResult};

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use agent::random_text;
 use clap::Args;
 use common::api::users::{GrantedRole, INVITE, InviteUser, LIST, LoginKind, UserView};
 use common::digest::Digest;
@@ -19,6 +18,7 @@ use crate::commands::token::PREFIX;
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::CommandResult;
+use crate::system::random_text;
 use crate::terminal::output::until;
 use crate::terminal::session;
 use crate::terminal::value::Time;

@@ -1,6 +1,6 @@
 //! Completes the URL of a cluster as people type it: without `http://`, without a port, or with an extra slash.
 
-use agent::DEFAULT_API_PORT;
+use common::node_settings::DEFAULT_API_PORT;
 use hyper::http::uri::Authority;
 
 use crate::connection::credentials::Logins;

@@ -83,7 +83,7 @@ impl<'a> JobOutput<'a> {
     }
 
     fn show(&self, line: &[u8]) {
-        let line = heart::process::last_output::render(line);
+        let line = host::render_line(line);
         self.connection.inform(&format!("    | {line}"));
         if !line.trim().is_empty() {
             self.last.replace(Some(line));

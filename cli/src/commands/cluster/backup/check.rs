@@ -3,13 +3,14 @@
 use std::io;
 use std::path::Path;
 
+use client::commands::cluster::backup::directory_of;
+use client::error::{CommandError, CommandResult, code};
+use client::terminal::output::{Output, ago, local, table};
 use common::text::join_or;
 use pacemaker::{ApplicationOutcome, OpenedBackup};
 use serde_json::json;
 
 use super::source::{BackupSource, CheckedBackup};
-use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::output::{Output, ago, local, table};
 
 const ACTION: &str = "check the backup of the cluster";
 
@@ -91,7 +92,7 @@ fn rows(application: &ApplicationOutcome) -> Vec<Vec<String>> {
 
 /// Replaces a file only when the new one is complete.
 fn save(checked: &CheckedBackup, path: &Path) -> io::Result<()> {
-    let directory = super::directory_of(path);
+    let directory = directory_of(path);
     let mut partial = tempfile::NamedTempFile::new_in(directory)?;
     io::copy(&mut checked.file()?, &mut partial)?;
     partial.as_file().sync_all()?;

@@ -3,17 +3,18 @@
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal as _, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
+use client::commands::cluster::backup::lines::{LINES_MAX_BYTES, RestoreLines};
+use client::commands::login::Secrets;
+use client::error::{CommandError, CommandResult, code};
+use client::program::{BackupOpener, RestorableBackup};
+use client::terminal::progress::write_stderr;
+use client::terminal::value::STANDARD_STREAM;
 use common::api::buckets::Bucket;
 use common::secret::Secret;
 use common::time::Timestamp;
 use pacemaker::{Authority, BackupError, ClusterBackup, ClusterFolder, OpenedBackup};
-
-use super::lines::{LINES_MAX_BYTES, RestoreLines};
-use crate::commands::login::Secrets;
-use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::progress::write_stderr;
-use crate::terminal::value::STANDARD_STREAM;
 
 /// The name of the first file in a backup, with which its bytes begin.
 const FIRST_NAME: &[u8] = b"cluster.json\0";
@@ -39,6 +40,29 @@ pub(crate) struct BackupSource {
 enum Place {
     File(PathBuf),
     Bucket(RestoreLines),
+}
+
+/// Reads the file of `pm up --restore`. Standard input and prompts cannot be repeated, so this happens only once.
+pub(crate) fn opener(path: &Path) -> CommandResult<BackupOpener> {
+    let source = Rc::new(BackupSource::of(path)?);
+    Ok(Box::new(move |at| {
+        let source = Rc::clone(&source);
+        Box::pin(async move {
+            let checked = source.open(at).await?;
+            let fingerprint = checked.authority.fingerprint();
+            Ok(RestorableBackup {
+                fingerprint: fingerprint.map_err(|error| source.failed(&error))?,
+                cluster: checked.backup.cluster(),
+                created_at: checked.backup.created_at(),
+                nodes: checked.backup.nodes(),
+                missing_packages: checked.backup.missing_packages(),
+                file: checked.file,
+                passphrase: checked.passphrase,
+                bucket: checked.bucket,
+                skipped: checked.skipped,
+            })
+        })
+    }))
 }
 
 impl BackupSource {

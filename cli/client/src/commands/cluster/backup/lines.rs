@@ -10,7 +10,7 @@ use crate::commands::login::Secrets;
 use crate::error::{CommandError, CommandResult, code};
 
 /// The most that a file with the lines may have. They take a few hundred bytes, and people add notes.
-pub(super) const LINES_MAX_BYTES: u64 = 64 * 1024;
+pub const LINES_MAX_BYTES: u64 = 64 * 1024;
 const NAMES: [&str; 7] = [
     "BUCKET",
     "ENDPOINT",
@@ -23,15 +23,18 @@ const NAMES: [&str; 7] = [
 
 /// Everything that a restore needs.
 #[derive(Debug)]
-pub(crate) struct RestoreLines {
-    pub(crate) bucket: Bucket,
-    pub(crate) cluster: String,
-    pub(crate) passphrase: Option<Secret>,
+pub struct RestoreLines {
+    /// The bucket, with its keys.
+    pub bucket: Bucket,
+    /// The ID of the cluster.
+    pub cluster: String,
+    /// None if the user must be asked for it.
+    pub passphrase: Option<Secret>,
 }
 
 impl RestoreLines {
     /// Reads the lines as people save them. Asks for the bucket's secret key if it is left out.
-    pub(super) fn parse(bytes: &[u8], action: &str) -> CommandResult<Self> {
+    pub fn parse(bytes: &[u8], action: &str) -> CommandResult<Self> {
         let refuse = |reason: String| {
             CommandError::new(
                 code::FILE,

@@ -34,7 +34,7 @@ impl Trial {
     pub(super) async fn deploy(
         connection: &Connection,
         quantity: usize,
-        target: &agent::Endpoint,
+        target: &common::node_settings::Endpoint,
         closed: Option<&[SocketAddr]>,
     ) -> CommandResult<Self> {
         // An interrupted check leaves its application behind.

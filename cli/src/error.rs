@@ -1,35 +1,42 @@
 //! Converts errors of a node into messages with advice.
 
 use agent::{Error, Reason};
+use client::error::{CommandError, cause_of, code};
 use node::tls::TlsError;
 use pacemaker_client::JoinError;
 
-use super::{CommandError, cause_of, code};
+/// The error of a verb, for the functions of the agent that convert their own errors to the caller's type.
+pub(crate) struct NodeError(pub(crate) CommandError);
 
-impl From<Error> for CommandError {
-    fn from(Error { action, reason }: Error) -> Self {
-        match &reason {
-            Reason::System(error) => return Self::file(action, error),
-            Reason::Listen(error) => {
-                return Self::file(action, error)
-                    .next("choose an address of this machine with --listen IP:PORT");
-            }
-            Reason::Damaged(error) => return Self::damaged(action, error),
-            Reason::Api { url, source } => return Self::api(action, url, source),
-            Reason::Join { endpoints, source } => {
-                return join_error(action, &endpoints.join(", "), source);
-            }
-            _ => {}
+impl From<Error> for NodeError {
+    fn from(error: Error) -> Self {
+        Self(explain(error))
+    }
+}
+
+/// The message for an error of the agent.
+pub(crate) fn explain(Error { action, reason }: Error) -> CommandError {
+    match &reason {
+        Reason::System(error) => return CommandError::file(action, error),
+        Reason::Listen(error) => {
+            return CommandError::file(action, error)
+                .next("choose an address of this machine with --listen IP:PORT");
         }
-        let cause = match &reason {
-            Reason::Lookup(error) => cause_of(error),
-            other => host::error_chain(other),
-        };
-        let error = Self::new(code_of(&reason), action, cause);
-        match next(&reason) {
-            Some(next) => error.next(next),
-            None => error,
+        Reason::Damaged(error) => return CommandError::damaged(action, error),
+        Reason::Api { url, source } => return CommandError::api(action, url, source),
+        Reason::Join { endpoints, source } => {
+            return join_error(action, &endpoints.join(", "), source);
         }
+        _ => {}
+    }
+    let cause = match &reason {
+        Reason::Lookup(error) => cause_of(error),
+        other => host::error_chain(other),
+    };
+    let error = CommandError::new(code_of(&reason), action, cause);
+    match next(&reason) {
+        Some(next) => error.next(next),
+        None => error,
     }
 }
 
@@ -145,7 +152,7 @@ mod tests {
             (&["advertise", "listen"][..], "--advertise or --listen"),
             (&["router_port"], "--router-port"),
         ] {
-            let refused = CommandError::from(Error {
+            let refused = explain(Error {
                 action: "listen".to_owned(),
                 reason: Reason::PortInUse {
                     port: 4253,
@@ -161,7 +168,7 @@ mod tests {
 
     #[test]
     fn os_error_is_shown_without_its_number() {
-        let refused = CommandError::from(Error {
+        let refused = explain(Error {
             action: "write a file".to_owned(),
             reason: std::io::Error::from_raw_os_error(28).into(),
         });

@@ -1,0 +1,5 @@
+//! The verbs of `pm cluster` that need the code of a pacemaker.
+
+pub(crate) mod backup;
+pub(crate) mod init;
+pub(crate) mod recover;
