@@ -76,6 +76,22 @@ async fn status(servers: &Servers) -> Result<ClusterStatus> {
         .json()
 }
 
+/// A9
+#[tokio::test]
+async fn client_alone_takes_an_empty_server_to_an_application_with_a_database() -> Result<()> {
+    let client = integration::pm_program()?.with_file_name("examples/pm-client");
+    ensure!(
+        client.is_file(),
+        "build it first with `cargo build --example pm-client` (scripts/test does)"
+    );
+    let servers = Servers::boot_with(1, servers::System::WithPrograms).await?;
+
+    let variables = format!("client='{}'", client.display());
+    let steps = "install_the_client wrong_programs_are_refused up_and_deploy logs_and_shells tunnel upgrade";
+
+    servers.run_steps("client.sh", &variables, steps).await
+}
+
 /// S6, S8
 #[tokio::test]
 async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_trace() -> Result<()>
