@@ -19,6 +19,7 @@ build:
   tags: [$RUNNER]
   script:
     - apt-get update -q && apt-get install -y -q --no-install-recommends python3-venv
+    - &download-url export PM_DOWNLOAD_URL="$CI_API_V4_URL/projects/$CI_PROJECT_ID/packages/generic/paasmaker/$CI_COMMIT_TAG"
     - scripts/release downloads
   artifacts:
     paths: [downloads]
@@ -42,7 +43,7 @@ publish:
   rules:
     - if: $CI_COMMIT_TAG
   script:
-    - export PM_DOWNLOAD_URL="$CI_API_V4_URL/projects/$CI_PROJECT_ID/packages/generic/paasmaker/$CI_COMMIT_TAG"
+    - *download-url
     - scripts/release --index downloads
     - |
       for file in downloads/*; do

@@ -25,11 +25,19 @@ download() {
     fi
 }
 
+# Older versions of macOS have only shasum.
+checksum() {
+    if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi
+}
+
 main() {
-    [ "$(uname -s)" = Linux ] || fail "it runs only on Linux; install it on the server, and use it from here over SSH"
-    name=pm-linux-$(uname -m)
+    case $(uname -s) in
+    Linux) name=pm-linux-$(uname -m) needs='glibc 2.28' ;;
+    Darwin) name=pm-macos-$(uname -m) needs='macOS 11' ;;
+    *) fail "it runs only on Linux and macOS; install it on the server, and use it from here over SSH" ;;
+    esac
     expected=$(echo "$checksums" | sed -n "s/  $name\$//p")
-    [ -n "$expected" ] || fail "this release has no program for $(uname -m)"
+    [ -n "$expected" ] || fail "this release has no program for $(uname -sm)"
     directory=${PM_INSTALL_DIR:-}
     if [ -z "$directory" ]; then
         # A second copy would hide the package's from users, while its service kept running the old one.
@@ -42,10 +50,10 @@ main() {
     trap 'rm -f "$partial"' EXIT
     trap 'exit 1' HUP INT TERM
     download "$name" "$partial" || fail "could not get $name from ${url:-the directory of this script}"
-    actual=$(sha256sum <"$partial")
+    actual=$(checksum <"$partial")
     [ "${actual%% *}" = "$expected" ] || fail "$name has the wrong checksum: it is damaged, or from another release"
     chmod 755 "$partial"
-    version=$("$partial" --version) || fail "it does not run here; it needs glibc 2.28 or newer"
+    version=$("$partial" --version) || fail "it does not run here; it needs $needs or newer"
     mv -f "$partial" "$directory/pm"
     echo "Installed $version as $directory/pm."
     case :$PATH: in

@@ -5,6 +5,9 @@ on:
     tags: ["v*"]
 permissions:
   contents: read
+env:
+  # Compiled into each program, so that `pm up` finds the programs for servers.
+  PM_DOWNLOAD_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
 jobs:
   test:
     uses: ./.github/workflows/all-tests.yml
@@ -22,8 +25,24 @@ jobs:
         with:
           name: ${{ matrix.runner }}
           path: downloads
+  macos:
+    runs-on: macos-15
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install && rustup target add x86_64-apple-darwin
+      - run: cargo test --locked -p client -p package -- --test-threads=1
+      - run: cargo build --locked --profile dist -p paasmaker --target aarch64-apple-darwin --target x86_64-apple-darwin
+      - run: |
+          mkdir downloads
+          cp target/aarch64-apple-darwin/dist/pm downloads/pm-macos-arm64
+          cp target/x86_64-apple-darwin/dist/pm downloads/pm-macos-x86_64
+          downloads/pm-macos-arm64 validate manifests/hello
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: downloads
   publish:
-    needs: [test, build]
+    needs: [test, build, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -34,7 +53,6 @@ jobs:
           path: downloads
           merge-multiple: true
       - run: |
-          export PM_DOWNLOAD_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
           scripts/release --index downloads
           gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes downloads/*
         env:

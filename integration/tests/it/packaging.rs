@@ -162,3 +162,29 @@ fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -
     assert_eq!(fs::read_dir(&bin)?.count(), 1);
     Ok(())
 }
+
+#[test]
+fn the_installer_takes_the_client_on_a_mac() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let downloads = directory.path();
+    for name in ["pm-linux-aarch64", "pm-macos-arm64"] {
+        fs::write(downloads.join(name), format!("#!/bin/sh\necho {name}\n"))?;
+    }
+    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release");
+    output_of(Command::new(release).arg("--index").arg(downloads))?;
+    let as_on_a_mac =
+        r#"uname() { if [ "$1" = -s ]; then echo Darwin; else echo arm64; fi; }; . "$0""#;
+
+    let installed = output_of(
+        Command::new("sh")
+            .args(["-c", as_on_a_mac])
+            .arg(downloads.join("install.sh"))
+            .env("PM_INSTALL_DIR", downloads.join("bin")),
+    )?;
+
+    assert!(
+        installed.contains("Installed pm-macos-arm64"),
+        "{installed}"
+    );
+    Ok(())
+}
