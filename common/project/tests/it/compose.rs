@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use common::api::runtimes::RuntimeView;
 use common::application::image::{ContainerSpec, ImageSpec, Readiness, RestartPolicy};
 use common::application::{InstanceTypeSpec, VersionSpec};
+use common::id::InstanceTypeName;
 use common::manifest;
 use project::{ComposeOptions, DetectedProject, Existing, ExistingType};
 
@@ -128,7 +129,7 @@ fn each_service_has_its_own_variables_as_they_are_written() {
     );
     let settings = stack.project.settings.values.keys();
     let settings: Vec<_> = settings
-        .map(|(owner, name)| (owner.as_deref(), &**name))
+        .map(|(owner, name)| (owner.as_ref().map(InstanceTypeName::as_str), name.as_str()))
         .collect();
     assert_eq!(
         settings,

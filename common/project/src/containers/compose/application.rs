@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use common::application::image::Capability;
 use common::application::image::interpolation::names;
 use common::manifest::tree::Node;
-use common::secret::Secret;
 
 use super::document::Document;
 use super::mounts::{inline_template, warn_nested};
@@ -193,11 +192,9 @@ impl<'a> Translation<'a> {
             self.scope.record_visible(&mut draft.settings);
         }
         // A `git push` has no `.env`, but must deploy the same files.
-        let files = self.scope.local.get_key_value(FILE_LIST);
-        draft
-            .settings
-            .values
-            .extend(files.map(|(name, value)| ((None, name.clone()), Secret::new(value.clone()))));
+        if let Some(files) = self.scope.local.get(FILE_LIST) {
+            draft.settings.share(FILE_LIST, files);
+        }
         draft.settings.plain.insert(FILE_LIST.to_owned());
         secrets::add_to_manifest(&used, &self.scope, draft);
         let networks = |service: &Service| {

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::image::interpolation::{interpolate, names};
+use common::id::{InstanceTypeName, NameError};
 use common::manifest::variable_name;
 use common::secret::Secret;
+use common::settings::VariableName;
 use serde_json::{Value, json};
 
 use super::scope::{ENV_FILE, Scope, escape, read_file};
@@ -17,7 +19,7 @@ use crate::plan::draft::{Draft, Keys, Process};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ComposeSettings {
     /// The values in its files, by instance type (none for all) and name.
-    pub values: BTreeMap<(Option<String>, String), Secret>,
+    pub values: BTreeMap<(Option<InstanceTypeName>, VariableName), Secret>,
     /// The names of those for all types that are not secret, because the manifest shows them.
     pub plain: BTreeSet<String>,
     /// The directories of the project that fill a volume once.
@@ -30,6 +32,36 @@ pub struct ComposeSettings {
     pub dockerfile_choices: Vec<String>,
     /// True if a database runs as its image, although the cluster could manage one of its kind.
     pub has_database_image: bool,
+}
+
+impl ComposeSettings {
+    /// Records a value for all types. `PORT` and `PM_…` need no setting: `Scope::defer` fills the references to them.
+    pub(super) fn share(&mut self, name: &str, value: &str) {
+        if let Ok(name) = name.parse::<VariableName>() {
+            self.values
+                .insert((None, name), Secret::new(value.to_owned()));
+        }
+    }
+}
+
+/// Records the values that only the type `label` may see.
+fn record_own(
+    label: &str,
+    values: BTreeMap<String, String>,
+    draft: &mut Draft,
+) -> Result<(), NameError> {
+    for (name, value) in values {
+        match name.parse::<VariableName>() {
+            Ok(name) => {
+                let key = (Some(InstanceTypeName::parse(label)?), name);
+                draft.settings.values.insert(key, Secret::new(value));
+            }
+            Err(error) => draft.notice(format!(
+                "a variable of `{label}` is left out, because {error}"
+            )),
+        }
+    }
+    Ok(())
 }
 
 /// The templates under `environment`. A name without a value passes on what is set.
@@ -80,7 +112,7 @@ impl Translation<'_> {
         } = self.file_variables(service, draft)?;
         values.retain(|name, _| !service.environment.contains_key(name));
         if self.is_shared {
-            self.add_shared(service, process, draft);
+            self.add_shared(service, process, &mut values);
             values.retain(|name, _| !self.is_of_service(name));
         } else {
             let templates = service.environment.iter().map(|(name, template)| {
@@ -118,16 +150,8 @@ impl Translation<'_> {
                 values.retain(|name, value| self.scope.local.get(name) != Some(value));
             }
         }
-        for (name, value) in values
-            .into_iter()
-            .filter(|(name, _)| variable_name(name).is_ok())
-        {
-            draft
-                .settings
-                .values
-                .insert((Some(service.label()), name), Secret::new(value));
-        }
-        Ok(())
+        record_own(&service.label(), values, draft)
+            .map_err(|error| Unknown(format!("{}: {error}", service.cause)))
     }
 
     fn file_variables(
@@ -157,8 +181,13 @@ impl Translation<'_> {
         Ok(found)
     }
 
-    /// Adds the variables of an application whose types share all settings.
-    fn add_shared(&self, service: &Service, process: &mut Process, draft: &mut Draft) {
+    /// Adds the variables of an application whose types share all settings. `values` gets the type's own settings.
+    fn add_shared(
+        &self,
+        service: &Service,
+        process: &mut Process,
+        values: &mut BTreeMap<String, String>,
+    ) {
         for (name, template) in &service.environment {
             if self.is_of_service(name)
                 || is_passed_on(template) && self.scope.value(name).is_none()
@@ -174,10 +203,7 @@ impl Translation<'_> {
                 .get(name)
                 .is_some_and(|shared| *shared != own)
             {
-                draft
-                    .settings
-                    .values
-                    .insert((Some(service.label()), name.clone()), Secret::new(own));
+                values.insert(name.clone(), own);
             }
         }
     }
@@ -213,11 +239,13 @@ impl Translation<'_> {
             templates.extend(inner.chain([value]).filter_map(Value::as_str));
         }
         let mut used: BTreeSet<String> = templates.iter().flat_map(|one| names(one)).collect();
+        let owner = InstanceTypeName::parse(&process.name).ok();
         let is_own = |name: &str| {
-            draft
-                .settings
-                .values
-                .contains_key(&(Some(process.name.clone()), name.to_owned()))
+            let key = owner
+                .clone()
+                .map(Some)
+                .zip(name.parse::<VariableName>().ok());
+            key.is_some_and(|key| draft.settings.values.contains_key(&key))
         };
         let shadowed: Vec<&str> = used
             .iter()
@@ -255,16 +283,38 @@ impl Translation<'_> {
         if keys.contains_key("inherit") {
             used.extend(scope.local.keys().cloned());
         }
-        for (name, value) in scope
-            .local
-            .iter()
-            .filter(|(name, _)| used.contains(*name) && variable_name(name).is_ok())
-        {
-            draft
-                .settings
-                .values
-                .insert((None, name.clone()), Secret::new(value.clone()));
+        for (name, value) in scope.local.iter().filter(|(name, _)| used.contains(*name)) {
+            draft.settings.share(name, value);
         }
         used
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(name: &str) -> BTreeMap<String, String> {
+        BTreeMap::from([(name.to_owned(), "hunter2".to_owned())])
+    }
+
+    #[test]
+    fn secret_of_a_type_with_an_invalid_name_is_not_given_to_all_types() {
+        let mut draft = Draft::default();
+
+        let error = record_own(&"a".repeat(64), values("TOKEN"), &mut draft).unwrap_err();
+
+        assert!(error.to_string().contains("at most 63"), "{error}");
+        assert!(draft.settings.values.is_empty());
+    }
+
+    #[test]
+    fn variable_that_cannot_be_a_setting_is_left_out_with_a_notice() {
+        let mut draft = Draft::default();
+
+        record_own("web", values("PM_TOKEN"), &mut draft).unwrap();
+
+        assert!(draft.settings.values.is_empty());
+        assert!(format!("{draft:?}").contains("`PM_TOKEN` is reserved"));
     }
 }

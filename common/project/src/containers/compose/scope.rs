@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::image::interpolation::{Interpolated, Part, interpolate, names, parts};
 use common::manifest::variable_name;
-use common::secret::{Secret, SecretFormat, is_secret_name, texts_to_mask};
+use common::secret::{SecretFormat, is_secret_name, texts_to_mask};
 
 use crate::{ComposeSettings, Source, Unknown};
 
@@ -116,9 +116,7 @@ impl Scope {
         let visible = self.visible.borrow();
         for (name, value) in &self.local {
             if visible.contains(name) && !self.is_hidden(name) && variable_name(name).is_ok() {
-                settings
-                    .values
-                    .insert((None, name.clone()), Secret::new(value.clone()));
+                settings.share(name, value);
                 settings.plain.insert(name.clone());
             }
         }
