@@ -63,12 +63,14 @@ fn shell_lines(text: &str) -> Vec<String> {
 fn samples_match_the_readme() -> Result<()> {
     let (_, text) = parts()?;
     let sample = |path: &str| std::fs::read_to_string(root().join("manifests").join(path));
-    let (_, rest) = text.split_once("```yaml\n").context("a manifest")?;
-    let (manifest, _) = rest.split_once("```").context("and an end of it")?;
-    assert!(
-        sample("python/manifest.yml")?.ends_with(manifest),
-        "{manifest}"
-    );
+    let (_, rest) = text.split_once("```procfile\n").context("a Procfile")?;
+    let (procfile, _) = rest.split_once("```").context("and an end of it")?;
+    let python = sample("python/manifest.yml")?;
+    for line in procfile.lines() {
+        let (name, command) = line.split_once(": ").context("a name and a command")?;
+        assert!(python.contains(&format!("- name: {name}\n")), "{line}");
+        assert!(python.contains(command), "{line}");
+    }
 
     let rows = text
         .lines()
@@ -153,16 +155,15 @@ instances:
     }
 
     #[test]
-    fn manifest_examples_are_valid() -> Result<()> {
-        for text in [parts()?.1, page("reference/manifest.md")?] {
-            let (_, rest) = text
-                .split_once("```yaml\nmanifest:")
-                .context("a page has a manifest")?;
-            let (manifest, _) = rest.split_once("```").context("and an end of it")?;
-            let checked = common::manifest::parse(&format!("manifest:{manifest}"));
-            let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
-            assert!(checked.notices.is_empty(), "{:?}", checked.notices);
-        }
+    fn manifest_example_is_valid() -> Result<()> {
+        let text = page("reference/manifest.md")?;
+        let (_, rest) = text
+            .split_once("```yaml\nmanifest:")
+            .context("the page has a manifest")?;
+        let (manifest, _) = rest.split_once("```").context("and an end of it")?;
+        let checked = common::manifest::parse(&format!("manifest:{manifest}"));
+        let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+        assert!(checked.notices.is_empty(), "{:?}", checked.notices);
         Ok(())
     }
 
