@@ -21,6 +21,12 @@ pub(super) const MARIADB: ServerKind = ServerKind {
     run: |settings| super::execute(command(&settings)?),
 };
 
+/// Empties the slow log at each start, because a crash damages its table, and whenever it exceeds about 16 MB.
+const TRIM_SLOW_LOG: &str = "TRUNCATE mysql.slow_log;\n\
+    CREATE DEFINER = paasmaker EVENT IF NOT EXISTS mysql.trim_slow_log ON SCHEDULE EVERY 10 MINUTE DO \
+    EXECUTE IMMEDIATE 'BEGIN NOT ATOMIC IF (SELECT SUM(LENGTH(sql_text) + 200) FROM mysql.slow_log) > 16e6 \
+    THEN TRUNCATE mysql.slow_log; END IF; END';\n";
+
 fn command(settings: &ServerSettings) -> io::Result<Command> {
     let program = unconfined(&settings.program)?;
     let data = settings.directory("mariadb", |data| {
@@ -35,7 +41,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     let account = format!(
         "CREATE USER IF NOT EXISTS '{ADMINISTRATOR}'@'%';\n\
          ALTER USER '{ADMINISTRATOR}'@'%' IDENTIFIED BY '{}';\n\
-         GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n",
+         GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n{TRIM_SLOW_LOG}",
         settings.password.reveal()
     );
     let mut command = Command::new(program);
@@ -50,6 +56,9 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     command.arg("--max-allowed-packet=1G");
     // Only the platform can turn this on, and applications may have events.
     command.arg("--event-scheduler=ON");
+    // The slow log has the values of queries, so it stays with the data, where viewers cannot read it.
+    command.args(["--slow-query-log", "--log-output=TABLE"]);
+    command.args(["--long-query-time=1", "--log-slow-admin-statements=OFF"]);
     command.args([
         format!("--datadir={}", data.display()),
         format!("--port={}", settings.port),

@@ -40,6 +40,19 @@ const VERSION: &str = "PG_VERSION";
 const VERSION_MAX_BYTES: u64 = 16;
 /// Access rules: all users from all addresses, with a password. Only the administrator's account may replicate.
 const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
+/// Logs statements and waits for locks that take a second. The supervisor removes values from the text of statements,
+/// which it recognizes by their English labels.
+const SLOW_LOG: [&str; 4] = [
+    "log_min_duration_statement=1s",
+    "log_lock_waits=on",
+    "log_parameter_max_length=0",
+    "lc_messages=C",
+];
+/// Records the cost of queries. Other statements are left out, because they keep their values, such as passwords.
+const STATISTICS: [&str; 2] = [
+    "shared_preload_libraries=pg_stat_statements",
+    "pg_stat_statements.track_utility=off",
+];
 
 /// Creates the data directory, unless it exists.
 pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
@@ -67,7 +80,9 @@ pub(super) fn command(
     file: &Path,
 ) -> io::Result<Command> {
     let data = server.data.join(LIVE);
-    let program = program_for(major_of_data(&data)?)?;
+    let major = major_of_data(&data)?;
+    let program = program_for(major)?;
+    let diagnostics = diagnostic_settings(&program, major);
     // We hold the lock, so no server uses the data: this file was left by a power cut.
     remove_if_present(&data.join("postmaster.pid"))?;
     let access = server.data.join("access.conf");
@@ -93,16 +108,29 @@ pub(super) fn command(
         .arg(&data)
         .env_remove(PASSWORD)
         .env_remove("PM_SERVICES");
-    for setting in settings.into_iter().chain(tls) {
+    for setting in settings.into_iter().chain(tls).chain(diagnostics) {
         command.arg("-c").arg(setting);
     }
     Ok(command)
 }
 
+/// The settings that explain slowness. An unknown setting or a missing library would keep the server from starting.
+fn diagnostic_settings(program: &Path, major: u32) -> Vec<String> {
+    let mut settings = Vec::new();
+    if major >= 13 {
+        settings.extend(SLOW_LOG.map(str::to_owned));
+    }
+    let libraries = PathBuf::from(pg_config(program, "--pkglibdir").trim());
+    if libraries.join("pg_stat_statements.so").exists() {
+        settings.extend(STATISTICS.map(str::to_owned));
+    }
+    settings
+}
+
 /// Settings for clients that require TLS, such as applications from Heroku; none if the program was built without it.
 /// The certificate is self-signed, and clients do not check it.
 fn tls_settings(program: &Path, directory: &Path) -> io::Result<Vec<String>> {
-    if !build_options(program).contains("openssl") {
+    if !pg_config(program, "--configure").contains("openssl") {
         return Ok(Vec::new());
     }
     // Created again at each start, because a power cut may have left incomplete files.
@@ -137,7 +165,7 @@ pub(super) fn initdb(
 /// True if a database can sort text alphabetically with ICU, instead of by code point. From version 16 on, builds have
 /// it unless they turn it off.
 fn has_icu(installed: &Installed) -> bool {
-    let options = build_options(&installed.program);
+    let options = pg_config(&installed.program, "--configure");
     match installed.version.major() {
         ..15 => false,
         15 => options.contains("--with-icu"),
@@ -166,10 +194,10 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
     ))
 }
 
-/// The options with which a program was built; empty if they are unknown.
-fn build_options(program: &Path) -> String {
+/// A fact about how a program was built; empty if it is unknown.
+fn pg_config(program: &Path, option: &str) -> String {
     let mut config = Command::new(program.with_file_name("pg_config"));
-    let output = config.arg("--configure").output();
+    let output = config.arg(option).output();
     String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
 }
 
@@ -243,4 +271,17 @@ pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
             ),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_gets_no_setting_that_would_keep_it_from_starting() {
+        let without_library = Path::new("/nonexistent/postgres");
+
+        assert_eq!(diagnostic_settings(without_library, 17), SLOW_LOG);
+        assert!(diagnostic_settings(without_library, 12).is_empty());
+    }
 }

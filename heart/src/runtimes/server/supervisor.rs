@@ -20,6 +20,7 @@ mod disk;
 pub(super) mod force;
 mod former;
 mod gate;
+mod log_filter;
 mod member;
 mod primary;
 mod process;

@@ -11,6 +11,7 @@ use host::write_private;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
+use super::log_filter::LogFilter;
 use super::member::{Member, standby_signal};
 use crate::runtimes::server::postgres::command;
 
@@ -40,6 +41,7 @@ pub(super) enum Mode {
 #[derive(Debug, Default)]
 pub(super) struct Postgres {
     child: Option<Child>,
+    log: Option<LogFilter>,
     /// True once it has been told to stop. A new role may interrupt the wait for that.
     is_stopping: bool,
 }
@@ -70,7 +72,9 @@ impl Postgres {
             if standby_signal(&member.live_dir()).exists() {
                 command.env("PGPASSWORD", member.settings.password.reveal());
             }
-            self.child = Some(command.spawn()?);
+            let (filter, log) = LogFilter::start()?;
+            drop(self.log.replace(filter));
+            self.child = Some(command.stderr(log).spawn()?);
         }
         self.id()
             .ok_or_else(|| io::Error::other("PostgreSQL has ended"))

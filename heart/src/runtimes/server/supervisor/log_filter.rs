@@ -1,0 +1,113 @@
+//! Cuts the statements in PostgreSQL's log at their first value.
+//!
+//! Viewers may read logs but not data, and many drivers put parameters into the text of a statement.
+
+use std::io::{self, BufRead, BufReader, PipeWriter, Read as _, Write};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::Duration;
+
+/// The text of a statement follows each of these.
+const LABELS: [&str; 3] = [" ms  ", "STATEMENT:  ", "SQL statement "];
+/// The rest of a line is dropped, because a statement can have a gigabyte.
+const LINE_MAX_BYTES: u64 = 16 << 10;
+/// The wait for the last lines of a server, which say why it has ended.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// A thread that copies a log to standard error. Its channel closes when the log ends.
+#[derive(Debug)]
+pub(super) struct LogFilter(Receiver<io::Result<()>>);
+
+impl LogFilter {
+    /// Returns the filter, and the server's standard error.
+    pub(super) fn start() -> io::Result<(Self, PipeWriter)> {
+        let ((log, writer), (sender, ended)) = (io::pipe()?, channel());
+        thread::Builder::new()
+            .spawn(move || sender.send(copy(BufReader::new(log), io::stderr())))?;
+        Ok((Self(ended), writer))
+    }
+}
+
+impl Drop for LogFilter {
+    fn drop(&mut self) {
+        drop(self.0.recv_timeout(DRAIN_TIMEOUT));
+    }
+}
+
+fn copy(mut log: impl BufRead, mut output: impl Write) -> io::Result<()> {
+    let (mut is_statement, mut is_cut) = (false, false);
+    loop {
+        let mut bytes = Vec::new();
+        let mut limited = (&mut log).take(LINE_MAX_BYTES);
+        limited.read_until(b'\n', &mut bytes)?;
+        let is_long = match bytes.last() {
+            None => return Ok(()),
+            Some(last) => *last != b'\n' && log.skip_until(b'\n')? > 0,
+        };
+        let line = String::from_utf8_lossy(&bytes);
+        // PostgreSQL indents the further lines of a message.
+        let continues = is_statement && line.starts_with('\t');
+        if continues && is_cut {
+            continue;
+        }
+        let label = LABELS.iter().filter_map(|label| line.find(*label)).min();
+        let start = if continues { Some(0) } else { label };
+        let end = start.and_then(|start| Some(start + first_value(&line[start..])?));
+        (is_statement, is_cut) = (start.is_some(), end.is_some() || is_long);
+        let kept = line[..end.unwrap_or(line.len())].trim_end_matches('\n');
+        let text = format!("{kept}{}\n", if is_cut { "…" } else { "" });
+        // The next line may succeed, as after a full disk.
+        output.write_all(text.as_bytes()).unwrap_or_default();
+    }
+}
+
+/// The position of the first string or number after the first character. `$1` and `table2` are neither.
+fn first_value(text: &str) -> Option<usize> {
+    let mut pairs = text.bytes().zip(text.bytes().skip(1));
+    let before = pairs.position(|pair| match pair {
+        (b'$', next) => !next.is_ascii_digit(),
+        (previous, b'0'..=b'9') => !previous.is_ascii_alphanumeric() && previous != b'_',
+        (_, next) => next == b'\'',
+    });
+    before.map(|position| position + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filtered(log: &str) -> String {
+        let mut output = Vec::new();
+        copy(log.as_bytes(), &mut output).unwrap();
+        String::from_utf8(output).unwrap()
+    }
+
+    #[test]
+    fn statements_end_at_their_first_value() {
+        for (statement, expected) in [
+            (
+                "SELECT a_1 FROM t2 WHERE b = $12",
+                "SELECT a_1 FROM t2 WHERE b = $12",
+            ),
+            ("ALTER ROLE é PASSWORD 'secret'", "ALTER ROLE é PASSWORD …"),
+            ("SELECT\n\t4111,\n\tmore", "SELECT\n\t…"),
+            ("SELECT $é$first\n\tsecond$é$", "SELECT $…"),
+        ] {
+            for label in [
+                "[7] LOG:  duration: 1001.5 ms  statement: ",
+                "[7] STATEMENT:  ",
+            ] {
+                let log = |text: &str| format!("{label}{text}\n[7] FATAL:  'a'\n\t12\n");
+
+                assert_eq!(filtered(&log(statement)), log(expected));
+            }
+        }
+    }
+
+    #[test]
+    fn value_that_begins_beyond_the_limit_of_a_line_is_dropped() {
+        let log = format!("STATEMENT:  {}'a\n\tsecret'\nnext\n", "x".repeat(20_000));
+
+        assert!(filtered(&log).ends_with("x…\nnext\n"));
+    }
+}
