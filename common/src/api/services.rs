@@ -419,6 +419,9 @@ pub struct ServiceRequest {
     /// The major version of PostgreSQL for a new managed server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u32>,
+    /// Extensions of PostgreSQL. If the service has been added before, it gets them, and stays as it is otherwise.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
 }
 
 /// The result of adding a service.

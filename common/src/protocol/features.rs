@@ -190,6 +190,7 @@ features! {
         MinorUpdates: "minor updates of a database with a standby",
         FoundData: "keeping found data before a change, files of any name, and a chosen version of a file",
         HeldCommits: "remembering why a commit is not live, and renewing the credentials of a repository",
+        AddedExtensions: "adding extensions to a database without a manifest",
     ],
 }
 

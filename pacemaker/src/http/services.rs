@@ -364,6 +364,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
         service,
         plugin,
         version,
+        extensions,
     } = call.body;
     api.read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
     let plugin = api.read(|state| state.full_plugin_name(plugin));
@@ -381,11 +382,15 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
     if let Some(reason) = obstacle {
         return Err(Failure::bad_request("service_invalid", reason));
     }
-    let command = Command::AddService(AddService {
+    let mut command = AddService {
         workspace,
         application,
         service,
-    });
+    };
+    if !extensions.is_empty() {
+        command.service = api.read(|state| command.extended(state, &extensions))?;
+    }
+    let command = Command::AddService(command);
     let job = match api.propose(call.key.once(command)).await? {
         Outcome::Done => None,
         outcome => Some(job_started(&outcome, Vec::new())?),

@@ -41,7 +41,7 @@ impl Extensions {
         match (self.usable.get(name), wanted) {
             (None, _) => self.advice.push(format!(
                 "the dump has the extension `{name}`, which the database lacks: add `extensions: [{name}]` to the \
-                 service in manifest.yml, deploy, and try again"
+                 service in manifest.yml and deploy, or run `pm service create APP SERVICE --extension {name}`"
             )),
             (Some(schema), Some(wanted)) if !schema.is_empty() && schema != wanted => {
                 self.advice.push(format!(

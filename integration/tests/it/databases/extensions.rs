@@ -55,3 +55,21 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
     dev.mark_passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn extension_is_added_to_a_database_that_is_not_in_the_manifest() -> Result<()> {
+    testing::require(&[need::POSTGRES]);
+    let dev = DevProcess::start_isolated().await?;
+    let create = async |option: &str| dev.pm(&["service", "create", "shop", "db", option]).await;
+    create("--plugin=postgres").await?.success()?;
+    deploy(&dev, &TestApp::site("shop", "ready")?).await?;
+
+    create("--extension=earthdistance").await?.success()?;
+    let refusal = create("--extension=file_fdw").await?.failure()?.stderr;
+
+    let dump = dev.pm(&["service", "export", "shop"]).await?.success()?;
+    assert!(dump.stdout.contains("earthdistance"), "{}", dump.stdout);
+    assert!(refusal.contains("is not one of"), "{refusal}");
+    dev.mark_passed();
+    Ok(())
+}

@@ -2,7 +2,8 @@
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, ApplicationName, ServiceName, VersionNumber, WorkspaceStub};
-use common::manifest::service::ATTACHED;
+use common::manifest::extensions::EXTENSIONS;
+use common::manifest::service::{ATTACHED, POSTGRES, server};
 use common::protocol::Feature;
 use common::secret::Hidden;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,41 @@ pub struct AddService {
     pub application: ApplicationName,
     /// The new service.
     pub service: ServiceSpec,
+}
+
+impl AddService {
+    /// The service with further extensions. If the application has it already, nothing else about it changes.
+    ///
+    /// # Errors
+    /// If an extension is not allowed, or the service cannot get extensions this way.
+    pub fn extended(&self, state: &State, added: &[String]) -> Result<ServiceSpec, Rejection> {
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
+        let name = &self.service.name;
+        let find = |all: &[ServiceSpec]| all.iter().find(|spec| spec.name == *name).cloned();
+        let application = state.deployed_to(&self.workspace, &self.application);
+        let attached = application.and_then(|known| find(&known.attached));
+        let live = application.and_then(|known| find(&known.current_version()?.spec.services));
+        if live.is_some() && attached.is_none() {
+            return refuse(format!("`{name}` gets its extensions from the manifest"));
+        }
+        // The live service lacks the extensions of a release that has failed.
+        let mut service = live.or(attached).unwrap_or_else(|| self.service.clone());
+        let offer = state.offers.get(&service.plugin);
+        let plugin = offer.map_or(&service.plugin, |offer| &offer.plugin);
+        if server(plugin.as_str()).is_none_or(|kind| kind.shared != POSTGRES) {
+            return refuse(format!("`{name}` is not a PostgreSQL of this application"));
+        }
+        for extension in added {
+            if !EXTENSIONS.contains(&extension.as_str()) {
+                let allowed = EXTENSIONS.join(", ");
+                return refuse(format!("`{extension}` is not one of {allowed}"));
+            }
+            if !service.extensions.contains(extension) {
+                service.extensions.push(extension.clone());
+            }
+        }
+        Ok(service)
+    }
 }
 
 impl LogCommand for AddService {
@@ -162,7 +198,12 @@ impl AttachService {
     ) -> Result<(Version, String), Rejection> {
         let name = &self.name;
         check_name(name)?;
-        if version.spec.services.iter().any(|one| one.name == *name) {
+        let mut services = version.spec.services.iter_mut();
+        if let Some(live) = services.find(|live| live.name == *name) {
+            if state.supports(Feature::AddedExtensions) && !service.extensions.is_empty() {
+                live.extensions.clone_from(&service.extensions);
+                return Ok((version, format!("with extensions for `{name}`")));
+            }
             let reason = format!(
                 "`{}` already has a service `{name}`: choose another name for this one (with `pm service attach`, `--named` is its name in the application that it belongs to)",
                 application.name

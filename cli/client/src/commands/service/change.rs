@@ -32,6 +32,9 @@ pub(crate) struct CreateArguments {
     /// The major version of a new managed PostgreSQL [default: the current one].
     #[arg(long, value_name = "MAJOR")]
     version: Option<u32>,
+    /// An extension of PostgreSQL, such as vector, also for a database that exists already. May be repeated.
+    #[arg(long = "extension", value_name = "NAME")]
+    extensions: Vec<String>,
 }
 
 /// Arguments of `pm service attach`.
@@ -79,6 +82,7 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
         service,
         plugin,
         version,
+        extensions,
     } = arguments;
     let action = format!("add the service `{service}` to `{name}`");
     let plugin = plugin.clone().or_else(|| service.as_str().parse().ok());
@@ -87,6 +91,7 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
         application: name.clone(),
         service: service.clone(),
         version: *version,
+        extensions: extensions.clone(),
         plugin: plugin.ok_or_else(|| {
             CommandError::usage(&action, "its name does not say what it is")
                 .next("add --plugin, such as `--plugin postgres`")
