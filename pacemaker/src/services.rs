@@ -176,7 +176,7 @@ trait Provider: Sync {
     async fn activity(&self, _: ServiceRequest) -> io::Result<DatabaseActivity> {
         Err(io::Error::new(
             io::ErrorKind::Unsupported,
-            "only PostgreSQL reports its activity",
+            "only PostgreSQL and MySQL report their activity",
         ))
     }
 
@@ -311,6 +311,16 @@ pub(crate) async fn activity(
     tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.activity(request)).await?
 }
 
+/// A query on one line. A long query loses its middle, because its tables and conditions follow its columns.
+fn abbreviate(query: &str) -> String {
+    let line = Vec::from_iter(query.split_whitespace()).join(" ");
+    let mut positions = line.char_indices().map(|(position, _)| position);
+    match (positions.nth(80), positions.nth_back(240)) {
+        (Some(head), Some(tail)) => format!("{} … {}", &line[..head], &line[tail..]),
+        _ => line,
+    }
+}
+
 /// A request about the service with this name.
 fn named(
     application: ApplicationId,
@@ -372,6 +382,14 @@ fn request_for(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_query_keeps_its_conditions() {
+        let short = abbreviate(&format!("SELECT {}\n  FROM t WHERE a", "é, ".repeat(500)));
+
+        assert!(short.starts_with("SELECT é") && short.ends_with(", FROM t WHERE a"));
+        assert!(short.chars().count() < 330);
+    }
 
     #[test]
     fn each_service_is_declared_provided_and_documented() {

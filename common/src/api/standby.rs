@@ -7,7 +7,11 @@ use super::services::OrderAccepted;
 use super::{Endpoint, Json, NoQuery};
 use crate::id::{ApplicationId, NodeId, ServiceName};
 use crate::rights::UserRole;
-use crate::time::{Span, Timestamp};
+use crate::size::ByteSize;
+use crate::time::{Span, Timestamp, latency};
+
+/// A query that takes this long on average makes a page noticeably slower.
+const SLOW_MEAN: Span = Span(100);
 
 /// Add or remove the standby of a service. `services` of the application shows its progress.
 pub const SET: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<StandbyRequest>, ()> = Endpoint::put(
@@ -32,7 +36,7 @@ pub const ACTIVITY: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<Dat
     Endpoint::get(
         "/v1/applications/{application}/services/{service}/activity",
         "inspect the service",
-        "Show the connections, slow queries, locks and replication lag of a PostgreSQL database",
+        "Show the connections, locks, costliest queries, largest tables and replication lag of a database",
     )
     .role(UserRole::Developer);
 
@@ -73,8 +77,8 @@ impl StandbyView {
     }
 }
 
-/// The sessions of a database at one moment.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// The sessions of a database at one moment, and its statistics.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DatabaseActivity {
     /// The version that the server reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,6 +93,92 @@ pub struct DatabaseActivity {
     /// The bytes of the log that the standby has not applied yet; omitted if none is connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_bytes: Option<u64>,
+    /// The queries that have taken the most time, if the server records them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queries: Vec<QueryCost>,
+    /// The largest tables of a PostgreSQL database.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<TableUsage>,
+}
+
+impl DatabaseActivity {
+    /// The facts that may explain slow requests: first the present, then the statistics.
+    #[must_use]
+    pub fn findings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let (open, limit) = (self.connections, self.connections_max);
+        // A server reserves some connections for its administrator.
+        if open * 10 >= limit * 9 {
+            lines.push(format!("{open} of {limit} connections are in use"));
+        }
+        for session in &self.slow {
+            lines.push(format!("{}: {}", session.describe(), session.query));
+        }
+        let mut scanned = Vec::from_iter(&self.tables);
+        scanned.retain(|table| table.full_scans.is_some());
+        for cost in &self.queries {
+            let is_slow = cost.total.0 >= SLOW_MEAN.0 * cost.calls;
+            if is_slow || scanned.iter().any(|table| cost.names(table)) {
+                lines.push(format!("a query took {}: {}", cost.describe(), cost.query));
+            }
+        }
+        // Backups scan tables too, so scans alone mean nothing.
+        scanned.retain(|table| self.queries.iter().any(|cost| cost.names(table)));
+        for table in scanned {
+            lines.push(format!("table {} has {}", table.name, table.describe()));
+        }
+        lines
+    }
+}
+
+/// The time that all calls of a query have taken.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct QueryCost {
+    /// Its text, without the middle if it is long.
+    pub query: String,
+    /// The number of calls.
+    pub calls: u64,
+    /// The time of all calls together.
+    pub total: Span,
+}
+
+impl QueryCost {
+    /// Describes the cost, for example `6s (20 × 300ms)`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let mean = latency(self.total.0.saturating_mul(1000) / self.calls.max(1));
+        format!("{} ({} × {mean})", self.total.rounded(), self.calls)
+    }
+
+    fn names(&self, table: &TableUsage) -> bool {
+        self.query.contains(&table.name)
+    }
+}
+
+/// The size of a table, and how it is read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TableUsage {
+    /// Its name, without the schema.
+    pub name: String,
+    /// Its size with its indexes.
+    pub bytes: u64,
+    /// The estimated number of rows.
+    pub rows: u64,
+    /// How often it was read without an index; omitted unless that suggests a missing index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_scans: Option<u64>,
+}
+
+impl TableUsage {
+    /// Describes its size, and says if it may lack an index.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let size = format!("{}, about {} rows", ByteSize(self.bytes), self.rows);
+        match self.full_scans {
+            Some(scans) => format!("{size}; {scans} full scans so far suggest a missing index"),
+            None => size,
+        }
+    }
 }
 
 /// A session that is slow, or makes others wait.
@@ -123,5 +213,30 @@ impl SlowSession {
             self.process,
             self.duration.rounded()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn activity_from_an_older_pacemaker_shows_the_limit_of_connections() {
+        let json = r#"{"connections": 197, "connections_max": 200, "slow": []}"#;
+
+        let activity: DatabaseActivity = serde_json::from_str(json).unwrap();
+
+        assert_eq!(activity.findings(), ["197 of 200 connections are in use"]);
+    }
+
+    #[test]
+    fn fast_queries_and_tables_that_only_backups_scan_are_not_findings() {
+        let json = r#"{"connections": 1, "connections_max": 200, "slow": [],
+            "queries": [{"query": "fast", "calls": 9000, "total": 9000}, {"query": "slow", "calls": 20, "total": 6000}],
+            "tables": [{"name": "archive", "bytes": 9000000, "rows": 90000, "full_scans": 30}]}"#;
+
+        let activity: DatabaseActivity = serde_json::from_str(json).unwrap();
+
+        assert_eq!(activity.findings(), ["a query took 6s (20 × 300ms): slow"]);
     }
 }

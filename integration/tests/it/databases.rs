@@ -20,6 +20,7 @@ pub(crate) mod recovery;
 mod redis;
 mod restores;
 pub(crate) mod servers;
+mod slowness;
 mod storage;
 mod upgrades;
 pub(crate) mod writer;

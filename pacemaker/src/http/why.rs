@@ -1,10 +1,13 @@
 //! Explanations of the state of applications, instances and jobs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::api::why::EXPLAIN;
 use common::api::{Explanation, ReasonQuery};
+use common::id::ApplicationId;
 use common::rights::UserRole;
+use futures_util::future::join_all;
 use pacemaker_core::State;
 use pacemaker_core::records::users::Scope;
 
@@ -13,6 +16,10 @@ use crate::http::Api;
 use crate::http::applications::held_commit;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
+use crate::services;
+
+/// The wait for all databases together. People ask for an explanation when something hangs.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&EXPLAIN, explain)]
@@ -52,8 +59,30 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
         explanation.lines.extend(failures);
         let held = api.read(|state| held_commit(state, &call.caller, id));
         explanation.lines.extend(held.map(|held| held.to_string()));
+        // The text of queries may contain data.
+        let scope = Scope::Application(id);
+        if api.read(|state| call.caller.has_role(state, UserRole::Developer, scope)) {
+            explanation.lines.extend(database_findings(&api, id).await);
+        }
     }
     Ok(explanation)
+}
+
+/// The locks, queries and limits in an application's databases that may slow it down.
+async fn database_findings(api: &Api, id: ApplicationId) -> Vec<String> {
+    let all = api.read(|state| Some(state.applications().get(&id)?.services.clone()));
+    let findings = all.unwrap_or_default().into_iter().map(|spec| async move {
+        let activity = services::activity(id, &spec.name, &api.context);
+        let lines = match tokio::time::timeout(DATABASE_TIMEOUT, activity).await {
+            Ok(Ok(activity)) => activity.findings(),
+            // It is not a database, or is down, which the explanation says already.
+            Ok(Err(_)) => Vec::new(),
+            Err(_) => vec![format!("no answer within {DATABASE_TIMEOUT:?}")],
+        };
+        let label = |line: String| format!("database `{}`: {line}", spec.name);
+        Vec::from_iter(lines.into_iter().map(label))
+    });
+    join_all(findings).await.concat()
 }
 
 /// The place that the subject belongs to; none if the subject does not exist.

@@ -7,7 +7,9 @@ mod routines;
 use std::io;
 
 use async_trait::async_trait;
+use common::api::standby::{DatabaseActivity, QueryCost};
 use common::manifest::service;
+use common::time::Span;
 use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
 use mysql_async::prelude::Queryable as _;
@@ -16,7 +18,15 @@ use mysql_async::{Conn, OptsBuilder};
 use super::account::Account;
 use super::beside::{SideDatabase, Swap};
 use super::transfer::Content;
-use super::{CheckResult, CreateResult, Provider, ServiceRequest, await_greeting};
+use super::{CheckResult, CreateResult, Provider, ServiceRequest, abbreviate, await_greeting};
+
+/// A query for the connections to a database, and the server's limit.
+const CONNECTIONS: &str =
+    "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
+
+/// A query for the five highest [`QueryCost`]s in the slow log of a managed server.
+const COSTS: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
+    FROM mysql.slow_log WHERE db = ? GROUP BY 1 ORDER BY 3 DESC LIMIT 5";
 
 pub(super) struct Mysql;
 
@@ -115,6 +125,30 @@ impl Provider for Mysql {
             .map_err(io_error)?;
         connection.disconnect().await.map_err(io_error)?;
         Ok(is_unused == Some(true))
+    }
+
+    async fn activity(&self, request: ServiceRequest) -> io::Result<DatabaseActivity> {
+        let account = Account::for_request(&request)?;
+        let mut connection = connect(&request).await?;
+        let totals = connection.exec_first(CONNECTIONS, (&account.name,)).await;
+        let (connections, limit): (u64, u64) = totals.map_err(io_error)?.unwrap_or_default();
+        let mut rows: Vec<(Vec<u8>, u64, u64)> = Vec::new();
+        if request.is_managed {
+            let logged = connection.exec(COSTS, (&account.name,)).await;
+            rows = logged.map_err(io_error)?;
+        }
+        connection.disconnect().await.map_err(io_error)?;
+        let queries = rows.into_iter().map(|(text, calls, total)| QueryCost {
+            query: abbreviate(&String::from_utf8_lossy(&text)),
+            calls,
+            total: Span(total),
+        });
+        Ok(DatabaseActivity {
+            connections,
+            connections_max: account.connections.map_or(limit, u64::from),
+            queries: queries.collect(),
+            ..DatabaseActivity::default()
+        })
     }
 
     async fn prepare(

@@ -54,7 +54,7 @@ pub(crate) enum ServiceVerb {
         /// Only this application.
         application: Option<ApplicationName>,
     },
-    /// Show one or all services of an application: provider, version, size, standby, sessions and backups.
+    /// Show one or all services of an application: provider, version, size, standby, sessions, queries and backups.
     Show(ServiceTarget),
     /// Open the shell of a database (psql, mysql, redis-cli, mongosh) with the application's credentials, or a shell
     /// in a directory.

@@ -1,28 +1,54 @@
-//! PostgreSQL: reads the connections, slow queries, locks and replication lag of a database.
+//! PostgreSQL: reads the connections, slow queries, locks, statistics and replication lag of a database.
 
 use std::io;
 
-use common::api::standby::{DatabaseActivity, SlowSession};
+use common::api::standby::{DatabaseActivity, QueryCost, SlowSession, TableUsage};
 use common::time::Span;
+use tokio_postgres::{Client, Error};
 
-use super::{ServiceRequest, connect, io_error};
+use super::{ServiceRequest, connect, connect_to, io_error};
+use crate::services::abbreviate;
 use crate::services::account::Account;
 
 /// A query for the connections to a database, their limit, the bytes that a managed standby has not applied yet, and
 /// the server's version.
-const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL), \
+const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename <> current_user), \
     current_setting('max_connections')::bigint, \
     (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM pg_stat_replication WHERE application_name LIKE 'standby\\_%'), \
     split_part(current_setting('server_version'), ' ', 1)";
 
 /// A query for the fields of the ten oldest [`SlowSession`]s. On a shared server, it leaves out other databases.
 const SLOW_QUERIES: &str = "WITH sessions AS ( \
-    SELECT pid, state <> 'active' AS is_idle, pg_blocking_pids(pid) AS blockers, left(query, 200) AS query, \
+    SELECT pid, state <> 'active' AS is_idle, pg_blocking_pids(pid) AS blockers, query, \
         (extract(epoch FROM now() - state_change) * 1000)::bigint AS milliseconds \
     FROM pg_stat_activity WHERE datname = $1 AND backend_type = 'client backend' AND state <> 'idle') \
     SELECT pid, milliseconds, is_idle, blockers, query FROM sessions \
     WHERE milliseconds >= 1000 OR pid IN (SELECT unnest(blockers) FROM sessions WHERE milliseconds >= 1000) \
     ORDER BY milliseconds DESC LIMIT 10";
+
+/// Statistics are optional, and must not keep a user from seeing the sessions.
+const TIME_LIMIT: &str = "SET statement_timeout = '700ms'";
+
+/// Creates the view of the statistics in the maintenance database, so that no dump of the application has it.
+const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL THEN SET LOCAL synchronous_commit = local; \
+    CREATE SCHEMA statistics; CREATE EXTENSION pg_stat_statements SCHEMA statistics; END IF; END $$";
+
+/// A query for whether the server records statistics. Asking for them in vain would add an error to its log.
+const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
+
+/// A query for the five highest [`QueryCost`]s, without the platform's own queries.
+const COSTS: &str = "SELECT left(min(query), 100000), sum(calls)::bigint, sum(total_exec_time)::bigint \
+    FROM statistics.pg_stat_statements JOIN pg_database d ON d.oid = dbid \
+    WHERE datname = $1 AND pg_get_userbyid(userid) <> current_user \
+    GROUP BY queryid HAVING sum(total_exec_time) >= 10 ORDER BY 3 DESC LIMIT 5";
+
+/// A query for the five largest [`TableUsage`]s. Measuring a locked table would wait, so its size is estimated. Scans
+/// count if they are repeated, are too long to be free, and have read more rows than the indexes.
+const TABLES: &str = "SELECT c.relname::text, \
+    CASE WHEN relid IN (SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock') THEN relpages * 8192::bigint \
+        ELSE coalesce(pg_total_relation_size(relid), 0) END, greatest(n_live_tup, reltuples::bigint), \
+    CASE WHEN seq_scan >= 5 AND seq_tup_read > greatest(seq_scan * 10000, idx_tup_fetch) THEN seq_scan END \
+    FROM pg_stat_user_tables JOIN pg_class c ON c.oid = relid ORDER BY 2 DESC LIMIT 5";
 
 pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivity> {
     let account = Account::for_request(request)?;
@@ -35,18 +61,14 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
         .query(SLOW_QUERIES, &[&account.name])
         .await
         .map_err(|error| io_error(&error))?;
-    let number = |value: i64| u64::try_from(value).unwrap_or(0);
+    let name = &account.name;
+    let (queries, tables) = tokio::join!(costs(&client, request, name), tables(request, name));
     let slow = slow.iter().map(|row| SlowSession {
         process: row.get(0),
         duration: Span(row.get::<_, Option<i64>>(1).map_or(0, number)),
         is_idle: row.get(2),
         blocked_by: row.get(3),
-        query: row
-            .try_get::<_, &str>(4)
-            .unwrap_or_default()
-            .split_whitespace()
-            .collect::<Vec<_>>()
-            .join(" "),
+        query: abbreviate(row.try_get::<_, &str>(4).unwrap_or_default()),
     });
     Ok(DatabaseActivity {
         version: totals.get(3),
@@ -59,7 +81,51 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
             .get::<_, Option<i64>>(2)
             .filter(|_| request.is_managed)
             .map(number),
+        queries: queries.unwrap_or_default(),
+        tables: tables.unwrap_or_default(),
     })
+}
+
+fn number(value: i64) -> u64 {
+    u64::try_from(value).unwrap_or(0)
+}
+
+/// None if the server records no statistics, or is too busy. The platform installs nothing on an offered server.
+async fn costs(client: &Client, request: &ServiceRequest, name: &str) -> Option<Vec<QueryCost>> {
+    if !request.is_managed || optional(client.query(IS_RECORDING, &[]).await)?.is_empty() {
+        return None;
+    }
+    optional(client.batch_execute(TIME_LIMIT).await)?;
+    optional(client.batch_execute(CREATE_VIEW).await)?;
+    let rows = optional(client.query(COSTS, &[&name]).await)?;
+    let costs = rows.iter().map(|row| QueryCost {
+        query: abbreviate(row.try_get::<_, &str>(0).unwrap_or_default()),
+        calls: number(row.get(1)),
+        total: Span(number(row.get(2))),
+    });
+    Some(costs.collect())
+}
+
+async fn tables(request: &ServiceRequest, name: &str) -> Option<Vec<TableUsage>> {
+    // Our own session would make the database look used.
+    if is_unused(request).await.unwrap_or(false) {
+        return None;
+    }
+    let client = connect_to(name, request).await.ok()?;
+    optional(client.batch_execute(TIME_LIMIT).await)?;
+    let rows = optional(client.query(TABLES, &[]).await)?;
+    let tables = rows.iter().map(|row| TableUsage {
+        name: row.get(0),
+        bytes: number(row.get(1)),
+        rows: number(row.get(2)),
+        full_scans: row.get::<_, Option<i64>>(3).map(number),
+    });
+    Some(tables.collect())
+}
+
+fn optional<T>(result: Result<T, Error>) -> Option<T> {
+    let log = |error: &Error| tracing::debug!(?error, "could not read a database's statistics");
+    result.inspect_err(log).ok()
 }
 
 /// True if a database has had no session. A new session is counted only after a moment, and a crash resets the count.

@@ -151,7 +151,7 @@ async fn inspect(
     let bytes = sizes.get(&service.name).copied();
     let archive = recover::archive(connection, application, &service).await;
     let names = (application.id, service.name.clone());
-    // Only PostgreSQL reports this, only to developers, and only while it runs.
+    // Only PostgreSQL and MySQL report this, only to developers, and only while they run.
     let activity = connection
         .client
         .get(&ACTIVITY, names, &NoQuery {})
@@ -314,11 +314,16 @@ fn activity_lines(activity: &DatabaseActivity) -> Vec<String> {
         } else {
             "locked"
         };
-        lines.push(format!(
-            "{label:8} {}: {}",
-            session.describe(),
-            printable(&session.query)
-        ));
+        let query = printable(&session.query);
+        lines.push(format!("{label:8} {}: {query}", session.describe()));
+    }
+    for cost in &activity.queries {
+        let query = printable(&cost.query);
+        lines.push(format!("query    {}: {query}", cost.describe()));
+    }
+    for usage in &activity.tables {
+        let name = printable(&usage.name);
+        lines.push(format!("table    {name}: {}", usage.describe()));
     }
     lines
 }

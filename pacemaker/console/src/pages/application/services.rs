@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::Router;
 use axum::routing::post;
@@ -22,6 +23,7 @@ use common::manifest::service::{FILESYSTEM, runs_in_image};
 use common::node::Role;
 use common::rights::UserRole;
 use common::size::ByteSize;
+use common::time::Timestamp;
 use futures_util::future::join_all;
 use http::StatusCode;
 use maud::{Markup, html};
@@ -135,12 +137,23 @@ fn sets(app: &ApplicationPage) -> Markup {
         div .inline {
             (action(&app.path("/backup-sets"), "Back up all together", "", &[]))
             @if let Some((number, at)) = newest {
-                @let question = format!("Replace the data of all services with set {number}? What is replaced is kept for a week.");
+                @let question = format!("Replace the data of all services with set {number}, which is {} old? What is replaced is kept for a week.", age(at));
                 (action(&app.path("/backup-sets/restore"), "Restore all", &question, &[("set", &number.to_string())]))
                 span .hint { "Set " (number) ", " (time(at)) }
             }
         }
     } }
+}
+
+/// The age of data. It has no seconds, because each change of the text updates the open page.
+fn age(at: Timestamp) -> String {
+    let elapsed = (UNIX_EPOCH + Duration::from_millis(at.0)).elapsed();
+    match elapsed.unwrap_or_default().as_secs() / 60 {
+        0..2 => "less than 2 minutes".to_owned(),
+        minutes @ 2..120 => format!("{minutes} minutes"),
+        minutes @ 120..2880 => format!("{} hours", minutes / 60),
+        minutes => format!("{} days", minutes / 1440),
+    }
 }
 
 /// The facts about a service that its view lacks.
@@ -247,7 +260,7 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                     }
                     td { (time(backup.data_time())) @if let Some(location) = &backup.location { " " span .hint { (location) } } } td .wide { (ByteSize(backup.size).to_string()) }
                     td .actions { @if may_change { (menu(&format!("backup {}", backup.number), &html! {
-                            @let question = format!("Replace all data in {} with backup {}? What is replaced is kept as a backup for a week.", service.name, backup.number);
+                            @let question = format!("Replace all data in {} with backup {}, whose data is {} old? What is replaced is kept as a backup for a week.", service.name, backup.number, age(backup.data_time()));
                             (action(&path("restore"), "Restore", &question, &[("backup", &backup.number.to_string())]))
                             @if !backup.is_replaced_data() && backup.copy.is_none() { form method="post" action=(own("download")) data-stays { button .quiet { "Download" } } }
                             (action(&own("delete"), "Delete", &format!("Delete backup {} of {}?", backup.number, service.name), &[]))
@@ -444,4 +457,21 @@ async fn delete(visitor: Visitor, names: Names, confirmed: DeleteForm) -> PageRe
     }
     visitor.change(&REMOVE, names, &()).await?;
     redirect_back(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_of_a_backup_is_rounded_down() {
+        let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
+
+        let ages = [0, 5, 200, 5_000].map(|minutes| age(Timestamp((now - minutes * 60) * 1000)));
+
+        assert_eq!(
+            ages,
+            ["less than 2 minutes", "5 minutes", "3 hours", "3 days"]
+        );
+    }
 }

@@ -6,7 +6,7 @@ use common::api::applications::ServiceView;
 use common::api::data_copies::CopyKind;
 use common::api::standby::{ACTIVITY, DatabaseActivity, SET, StandbyRequest, TAKE_OVER};
 use common::id::{ApplicationId, ServiceName};
-use common::manifest::service::POSTGRES;
+use common::manifest::service::{MYSQL, POSTGRES};
 use common::size::ByteSize;
 use maud::{Markup, html};
 
@@ -15,20 +15,13 @@ use crate::api_calls::{PageResult, Visitor};
 use crate::labels::{Tone, capitalized, state, time};
 use crate::page::{FormResponse, advice, confirmation, redirect, sentence};
 
-fn is_postgres(service: &ServiceView) -> bool {
-    service
-        .kind
-        .as_ref()
-        .is_some_and(|kind| kind.as_str() == POSTGRES)
-}
-
 /// The activity of a database, if the visitor may see it and the server responds quickly.
 pub(super) async fn activity(
     visitor: &Visitor,
     app: &ApplicationPage,
     service: &ServiceView,
 ) -> Option<DatabaseActivity> {
-    if !is_postgres(service) || !app.may_change() {
+    if ![POSTGRES, MYSQL].contains(&service.kind.as_ref()?.as_str()) || !app.may_change() {
         return None;
     }
     visitor
@@ -58,6 +51,7 @@ pub(super) fn section(
         }
         dl .facts {
             (first_rows)
+            @if let Some(version) = activity.and_then(|live| live.version.as_ref()).or(service.version.as_ref()) { dt { "Version" } dd { (version) } }
             @for copy in service.best_copies().into_iter().filter(|copy| copy.kind != CopyKind::Backup) {
                 dt { @match copy.kind { CopyKind::Standby => "Standby", CopyKind::Archive => "Continuous backup", CopyKind::Live | CopyKind::Backup => "Location" } }
                 dd { (capitalized(&copy.location.to_string())) @if let Some(at) = copy.at { ", from " (time(at)) } }
@@ -68,6 +62,14 @@ pub(super) fn section(
                     (activity.connections) " of " (activity.connections_max)
                     @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag)) " left to apply" }
                     @for session in &activity.slow { small { (sentence(&session.describe())) " " code { (session.query) } } }
+                }
+                @if !activity.queries.is_empty() {
+                    dt { "Costliest queries" }
+                    dd { @for cost in &activity.queries { div { code { (cost.query) } " " small { (cost.describe()) } } } }
+                }
+                @if !activity.tables.is_empty() {
+                    dt { "Largest tables" }
+                    dd { @for usage in &activity.tables { div { code { (usage.name) } " " (usage.describe()) } } }
                 }
             }
         }

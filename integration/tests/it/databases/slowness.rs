@@ -1,0 +1,108 @@
+//! Finding out why a database is slow.
+
+use anyhow::{Context as _, Result, bail};
+use futures_util::future::join;
+use integration::{DevProcess, PmOutput, eventually};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+use testing::{need, require};
+
+use super::addresses::database_url;
+use super::writer::query;
+use super::{MYSQL, POSTGRES, application};
+use crate::support::deploy;
+
+const WHY: &[&str] = &["why", "shop"];
+const SHOW: &[&str] = &["service", "show", "shop"];
+
+/// Waits until the output of a command has all parts.
+async fn output_with(dev: &DevProcess, command: &[&str], parts: &[&str]) -> Result<String> {
+    let expected = format!("{command:?} prints {parts:?}");
+    eventually(&expected, || async {
+        let output = dev.pm(command).await.ok()?.stdout;
+        parts
+            .iter()
+            .all(|part| output.contains(part))
+            .then_some(output)
+    })
+    .await
+}
+
+async fn explain_to_viewer(dev: &DevProcess) -> Result<String> {
+    let invite = ["user", "invite", "ada", "--role=viewer", "--format=json"];
+    let invited: Value = dev.pm(&invite).await?.success()?.json()?;
+    let invitation = invited["invitation"].as_str().context("it is printed")?;
+    let home = tempfile::tempdir()?;
+    let login = ["login", dev.api()?, "--invitation"];
+    let input = format!("{invitation}\nfour green words\n");
+    PmOutput::with_input(home.path(), &login, &input)
+        .await?
+        .success()?;
+    Ok(PmOutput::with_input(home.path(), WHY, "")
+        .await?
+        .success()?
+        .stdout)
+}
+
+#[tokio::test]
+async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
+    require(&[need::POSTGRES]);
+    let dev = DevProcess::start_isolated().await?;
+    deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+    let url = database_url(&dev).await?;
+    let create =
+        "CREATE TABLE orders AS SELECT md5(n::text) AS email FROM generate_series(1, 100000) n";
+    query(&url, create).await.context("the table is created")?;
+
+    let search = "SELECT * FROM orders WHERE email = 'ada@example.com';".repeat(20);
+    query(&url, &search).await.context("the table is read")?;
+    for command in [WHY, SHOW] {
+        output_with(&dev, command, &["WHERE email = $1", "missing index"]).await?;
+    }
+    let lock = || query(&url, "LOCK orders; SELECT 'ada@example.com', pg_sleep(600)");
+    let observe = Box::pin(async {
+        output_with(&dev, WHY, &["waited for a lock", "LOCK orders"]).await?;
+        output_with(
+            &dev,
+            &["logs", "db.shop"],
+            &["still waiting", "LOCK orders"],
+        )
+        .await
+    });
+    let log = tokio::select! {
+        log = observe => log?,
+        ended = join(lock(), lock()) => bail!("the sessions ended: {ended:?}"),
+    };
+    let for_viewer = explain_to_viewer(&dev).await?;
+    let dump = dev.pm(&["service", "export", "shop"]).await?.success()?;
+
+    assert!(!log.contains("ada@example.com"), "{log}");
+    assert!(!for_viewer.contains("orders"), "{for_viewer}");
+    assert!(!dump.stdout.contains("pg_stat_statements"));
+    dev.mark_passed();
+    Ok(())
+}
+
+#[tokio::test]
+async fn why_names_a_slow_query_of_mysql_and_a_server_that_hangs() -> Result<()> {
+    require(&[need::MARIADB]);
+    let dev = DevProcess::start_isolated().await?;
+    deploy(&dev, &application("shop", MYSQL, "true")?).await?;
+    let url = database_url(&dev).await?;
+    let server = dev.instances("db.shop").await?[0].pid;
+    let server = Pid::from_raw(server.context("the server runs")?.try_into()?);
+
+    query(&url, "SELECT SLEEP(1.1) AS monthly_report")
+        .await
+        .context("the query runs")?;
+    output_with(&dev, WHY, &["monthly_report"]).await?;
+    kill(server, Signal::SIGSTOP)?;
+    let explained = dev.pm(WHY).await;
+    kill(server, Signal::SIGCONT)?;
+
+    let output = explained?.success()?.stdout;
+    assert!(output.contains("`db`: no answer within 2s"), "{output}");
+    dev.mark_passed();
+    Ok(())
+}
