@@ -57,12 +57,13 @@ async fn sqlite_of_a_detached_deployment_is_kept() -> Result<()> {
         &format!("deploy --detach {}", write(&dev, "shop", &files)?),
     )
     .await?;
-    let followed = pm_line(&dev, "job follow 1").await?.stderr;
+    let followed = pm_line(&dev, "job follow 1").await?;
     dev.get(&DevProcess::host("shop"), "/add").await?;
 
     pm_line(&dev, "env set shop COLOR=blue").await?;
 
-    assert_has(&followed, &["keeping `tmp`"]);
+    assert_has(&followed.stderr, &["keeping `tmp`"]);
+    assert_has(&followed.stdout, &["release 2 is deployed", "://web.shop."]);
 
     assert_eq!(body(&dev, "shop").await?, "1");
     dev.mark_passed();

@@ -364,6 +364,11 @@ impl Transition<'_> {
             // The release is current, so the deployment has succeeded, whatever happens now.
             FirstStartStage::Visiting => return Ok(Progress::Ended(None)),
             FirstStartStage::Keeping => {
+                // Keeping makes another release, whose number and URL are the result.
+                let release = self.state.release_of(job);
+                if let Some(current) = release.and_then(|(application, _)| application.current) {
+                    self.retarget(job, current);
+                }
                 let failure = failure.filter(|_| !self.state.has_last_part_succeeded(job));
                 self.add_findings(
                     job,

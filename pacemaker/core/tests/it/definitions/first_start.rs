@@ -105,7 +105,7 @@ fn one_job_corrects_the_port_and_keeps_the_database() {
     );
     assert_eq!(
         (job.state, job.parts.len(), job.version_number.0),
-        (JobState::Succeeded, 2, 2)
+        (JobState::Succeeded, 2, 3)
     );
     assert_eq!(
         definition(&world, DEFAULT).overrides[&type_name("web")]["port"],
