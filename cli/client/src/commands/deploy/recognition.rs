@@ -137,7 +137,7 @@ pub(super) async fn fit_runtimes(
         };
         manifest::detect(&action, &manifest.path, arguments.name.as_ref(), options)
     };
-    let detected = match detect(&arguments.approach, &existing, &[]) {
+    let mut detected = match detect(&arguments.approach, &existing, &[]) {
         Err(error) => {
             existing.start_command = match &arguments.assume_command {
                 None if before.is_some() => start_command(connection, name).await,
@@ -151,14 +151,12 @@ pub(super) async fn fit_runtimes(
     let available = versions::look_up(connection, &detected.checked.spec, current).await;
     connection.progress.clear();
     let chosen = arguments.approach.ask(&detected.settings, &action)?;
-    if chosen.is_none() && available.is_empty() {
-        return Ok(detected);
+    if chosen.is_some() || !available.is_empty() {
+        let flags = chosen.as_ref().unwrap_or(&arguments.approach);
+        detected = detect(flags, &existing, &available)?;
     }
-    detect(
-        chosen.as_ref().unwrap_or(&arguments.approach),
-        &existing,
-        &available,
-    )
+    versions::name_installed(&mut detected.plan, &runtimes);
+    Ok(detected)
 }
 
 /// The toolchains of an application; none if the cluster has none, or if it has always used the programs of the nodes.
