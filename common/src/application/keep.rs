@@ -56,7 +56,8 @@ pub const PATHS_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 255;
 
 /// The cost of keeping files, for notices.
-pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment, because the old release stops before the new one starts, unless `exclusive` is false";
+pub const COST_NOTICE: &str =
+    "all instances run on one machine, and requests wait during each deployment";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash; or an absolute one in an image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema, Display, Into)]

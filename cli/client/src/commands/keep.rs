@@ -84,7 +84,7 @@ async fn change(
     if let Some(started) = changed.job {
         follow(connection, started.job, &action).await?;
         if request.from.is_some() || view.versions.len() > 1 || !view.gone.is_empty() {
-            connection.inform("notice: if several instances wrote the same file, the versions that are not used are in `.pm-not-carried-*`: in `/data/kept`, or in the kept directory of an image");
+            connection.inform("notice: if several instances wrote the same file, the other versions are in `.pm-not-carried-*`, below `/data/kept` or an image's kept directory");
         }
     }
     Ok(())

@@ -194,7 +194,7 @@ pub fn directory_of(path: &Path) -> &Path {
 /// A notice about the packages that a backup lacks.
 pub(crate) fn missing_packages(count: usize) -> Option<String> {
     (count > 0).then(|| format!(
-        "notice: the backup lacks {count} of the packages, because no pacemaker had them or the bucket has lost them. Deploy or back up their applications again."
+        "notice: the backup lacks {count} of the packages, because no pacemaker had them or the bucket has lost them: deploy or back up their applications again"
     ))
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
     let Some(name) = pushed.reference.strip_prefix("refs/heads/") else {
         let (_, name) = pushed.reference.rsplit_once('/').unwrap_or_default();
         write_stderr(&format!(
-            "notice: `{name}` is not a branch, so nothing was deployed. To deploy it: git push REMOTE '{name}^{{}}:main'"
+            "notice: `{name}` is not a branch, so nothing was deployed; to deploy it, run git push REMOTE '{name}^{{}}:main'"
         ));
         return Ok(());
     };
