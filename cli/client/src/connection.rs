@@ -60,11 +60,12 @@ pub struct Connection {
 impl Connection {
     /// Chooses the cluster: `--url`, `PM_URL` or the login. Does not connect yet.
     pub(crate) fn open(global: &GlobalArguments) -> CommandResult<Self> {
-        let connection = Self::to(
+        let mut connection = Self::to(
             Access::choose(global)?,
             global.workspace.clone(),
             Output::new(global.format),
         )?;
+        connection.progress.is_verbose = global.verbose;
         Ok(Self {
             review: global.review.clone(),
             confirms: global.review.confirms.clone().into(),

@@ -82,8 +82,8 @@ fn reference() -> String {
     let mut root = definition();
     root.build();
     let mut text = "# Commands\n\nThis page is generated from the help. `pm COMMAND --help` has more details, and the global options\n\
-        `--format`, `--url`, `--ca` and `--workspace`. In a project's directory, you can leave out `<APPLICATION>`.\n\
-        `pm completions SHELL` prints a completion script.\n".to_owned();
+        `--format`, `--url`, `--ca`, `--workspace` and `--verbose`. In a project's directory, you can leave out\n\
+        `<APPLICATION>`. `pm completions SHELL` prints a completion script.\n".to_owned();
     for (heading, names) in help::sections() {
         writeln!(text, "\n## {heading}\n").unwrap();
         for name in names {

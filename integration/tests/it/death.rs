@@ -270,8 +270,7 @@ async fn interrupting_pm_while_it_follows_a_job_leaves_the_job_running() -> Resu
     let gate = dev.shared().join("gate");
     let wait = format!("while [ ! -e {} ]; do sleep 0.05; done", gate.display());
     application.startup(&[&wait])?;
-    // Only a step that takes time gets its line while the job runs.
-    application.prepare(&["sleep 0.3"])?;
+    application.prepare(&["true"])?;
     let output = dev.directory().join("following");
     let mut follower = tokio::process::Command::new(integration::pm_program()?)
         .args(["deploy", application.argument()?])
@@ -281,7 +280,7 @@ async fn interrupting_pm_while_it_follows_a_job_leaves_the_job_running() -> Resu
         .spawn()?;
     eventually("pm deploy follows the job", || async {
         let text = std::fs::read_to_string(&output).ok()?;
-        text.contains("  prepare ").then_some(())
+        text.contains("  Built the release").then_some(())
     })
     .await?;
     let pid = follower.id().context("pm deploy runs")?;

@@ -131,7 +131,13 @@ async fn a_failing_prepare_command_shows_its_output() -> Result<()> {
 
     shows(
         &output,
-        &["prepare", "before", "/nowhere/at/all", "pm why job:"],
+        &[
+            "Building the release FAILED",
+            "prepare_failed",
+            "before",
+            "/nowhere/at/all",
+            "pm why job:",
+        ],
     );
     assert!(!output.stderr.contains("| after"), "{}", output.stderr);
     assert_eq!(

@@ -164,7 +164,11 @@ mod gate {
         let commands = ["echo \"migrated ${LEVEL:-none} in $PWD\" | tee -a $RECORD"];
 
         let output = shop.deploy(&dev, &commands).await?.success()?;
-        assert!(output.stderr.contains("release"), "{}", output.stderr);
+        assert!(
+            output.stderr.contains("Ran the release commands"),
+            "{}",
+            output.stderr
+        );
         assert_eq!(shop.lines(), ["migrated none in /app"]);
         dev.pm(&["restart", "shop"]).await?.success()?;
         assert_eq!(shop.lines().len(), 1, "a restart is no release");

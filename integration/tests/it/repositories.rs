@@ -345,7 +345,10 @@ async fn push_to_a_url_needs_no_pm() -> Result<()> {
     let (work, url) = (forge.work_tree(), to(&dev, "default")?);
 
     let (accepted, output) = push(&dev, &work, &[&url, "main"]).await?;
-    assert!(accepted && output.contains("promote"), "{output}");
+    assert!(
+        accepted && output.contains("Switched the traffic"),
+        "{output}"
+    );
     wait_for_body(&dev, "first").await?;
     let unknown = url.replace("me:", "me:not");
     let (accepted, output) = push(&dev, &work, &[&unknown, "main"]).await?;

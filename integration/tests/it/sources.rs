@@ -137,7 +137,7 @@ async fn next_stage_gets_the_identical_package() -> Result<()> {
         .await?
         .success()?;
 
-    assert!(!promoted.stderr.contains("prepare"), "{}", promoted.stderr);
+    assert!(!promoted.stderr.contains("Built"), "{}", promoted.stderr);
     let read = async |workspace: &str, path: &str| {
         let host = format!("web.shop.{workspace}.localhost");
         dev.get(&host, path).await.map(|answer| answer.text())
@@ -245,7 +245,10 @@ mod gate {
         anyhow::ensure!(add.status().await?.success(), "no remote was added");
 
         let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-        assert!(accepted && output.contains("promote"), "{output}");
+        assert!(
+            accepted && output.contains("Switched the traffic"),
+            "{output}"
+        );
         assert_eq!(body(&dev, "shop").await?, "first");
 
         let broken = MANIFEST.replace("date +%s%N > site/built", "echo no luck; false");

@@ -46,6 +46,9 @@ pub struct GlobalArguments {
         default_value = "default"
     )]
     pub workspace: WorkspaceStub,
+    /// Show the internal steps of jobs, and the digests of code.
+    #[arg(long, global = true)]
+    pub(crate) verbose: bool,
     /// True if neither the flag nor the variable names the workspace.
     #[arg(skip)]
     pub(crate) is_workspace_open: bool,

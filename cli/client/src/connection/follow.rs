@@ -3,24 +3,26 @@
 //! The job belongs to the cluster: whatever happens here, it continues there.
 
 mod output;
+mod phases;
+
 use std::time::Duration;
 
 use common::api::JobView;
 use common::error_line::error_line;
 use common::id::{Generation, JobId};
-use common::job::{Job, JobState, Step, StepName};
-use common::time::Span;
+use common::job::{JobState, Step, StepName};
 use tokio::time::Instant;
 
 use self::output::{JobOutput, Parts};
+use self::phases::Phase;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 
 /// How long to keep trying while the cluster does not respond. A pacemaker that restarts needs seconds.
 const UNREACHABLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// Steps that take less than this share one line, so that the slow ones stand out.
-const NOTICEABLE: Span = Span(250);
+/// Begins another line of advice, aligned with the text after "next:".
+pub(crate) const NEXT_LINE: &str = "\n        ";
 /// The exit code of an interrupted process, by the convention of shells.
 pub(crate) const INTERRUPTED: u8 = 130;
 
@@ -33,8 +35,9 @@ pub(crate) async fn follow(
     action: &str,
 ) -> CommandResult<JobView> {
     let (output, parts) = (JobOutput::new(connection, job), Parts::new(connection));
+    let mut shown = StepsShown::default();
     let view = tokio::select! {
-        view = follow_steps(connection, job, &parts, action) => view?,
+        view = follow_steps(connection, job, (&parts, &mut shown), action) => view?,
         () = parts.stream() => unreachable_stream(),
         () = output.stream() => unreachable_stream(),
         interrupted = tokio::signal::ctrl_c() => {
@@ -47,11 +50,12 @@ pub(crate) async fn follow(
     };
     output.rest().await;
     parts.rest().await;
+    shown.show(connection, &view);
     connection.progress.clear();
     match view.job.state {
         JobState::Succeeded => Ok(view),
         JobState::Failed => {
-            let mut error = failure(&view, action);
+            let mut error = failure(connection, &view, action);
             let mut tail = error.output.lines().rev();
             let last = tail.find(|line| !line.trim().is_empty()).map(str::to_owned);
             error.is_output_shown = last.is_some() && last == output.last.take();
@@ -83,10 +87,21 @@ fn interruption(job: JobId, action: &str) -> CommandError {
 }
 
 /// The failure of a job, with its last output.
-fn failure(view: &JobView, action: &str) -> CommandError {
+fn failure(connection: &Connection, view: &JobView, action: &str) -> CommandError {
     let job = view.job.id;
     let Some(failure) = &view.job.failure else {
         return CommandError::new(code::JOB_FAILED, action, format!("job {job} failed")).job(job);
+    };
+    let (step, failure_code, message) = (failure.step.label(), &failure.code, &failure.message);
+    let reason = if connection.output.is_json() || connection.progress.is_verbose {
+        format!("step `{step}` failed ({failure_code}): {message}")
+    } else {
+        format!("{message} ({failure_code})")
+    };
+    let separator = if connection.output.is_json() {
+        "; "
+    } else {
+        NEXT_LINE
     };
     let steps = view
         .next_steps
@@ -94,21 +109,16 @@ fn failure(view: &JobView, action: &str) -> CommandError {
         .map(|step| format!("`{}` {}", step.command, step.purpose));
     // Older clusters name none.
     let steps = steps
-        .reduce(|first, second| format!("{first}; {second}"))
+        .reduce(|first, second| format!("{first}{separator}{second}"))
         .unwrap_or_else(|| format!("`pm why job:{job}` explains the failure"));
     let cause = error_line(&failure.output_tail).map(|line| line + "\n");
+    let leftovers = view.job.describe_leftovers();
     let mut error = CommandError::new(
         code::JOB_FAILED,
         action,
-        format!(
-            "{}step `{}` failed ({}): {}",
-            cause.unwrap_or_default(),
-            failure.step.label(),
-            failure.code,
-            failure.message
-        ),
+        cause.unwrap_or_default() + &reason,
     )
-    .next(format!("{steps}; {}", view.job.describe_leftovers()))
+    .next(format!("{steps}{separator}{leftovers}"))
     .job(job);
     (error.story, error.next_steps) = (view.story.clone(), view.next_steps.clone());
     error.output.clone_from(&failure.output_tail);
@@ -116,14 +126,14 @@ fn failure(view: &JobView, action: &str) -> CommandError {
     error
 }
 
+/// Prints the steps until the job ends. The caller prints the last ones, after the rest of their output.
 async fn follow_steps(
     connection: &Connection,
     job: JobId,
-    parts: &Parts<'_>,
+    (parts, shown): (&Parts<'_>, &mut StepsShown),
     action: &str,
 ) -> CommandResult<JobView> {
     let mut after = Generation(0);
-    let mut shown = StepsShown::default();
     let mut silent_since: Option<Instant> = None;
     loop {
         match connection.client.watch_job(job, after).await {
@@ -131,11 +141,11 @@ async fn follow_steps(
                 silent_since = None;
                 let Some(view) = view else { continue };
                 after = view.generation;
-                shown.show(connection, &view);
                 parts.update(&view.job.parts);
                 if view.job.state.is_final() {
                     return Ok(view);
                 }
+                shown.show(connection, &view);
             }
             Err(error) if error.is_unreachable() => {
                 let since = *silent_since.get_or_insert_with(|| {
@@ -172,17 +182,6 @@ struct StepsShown {
 impl StepsShown {
     fn show(&mut self, connection: &Connection, view: &JobView) {
         let progress = &connection.progress;
-        for step in view
-            .job
-            .steps
-            .iter()
-            .filter(|step| step.state == JobState::Succeeded)
-        {
-            if !self.ended.contains(&step.name) && !is_instant(step) {
-                self.ended.push(step.name);
-                progress.line(&step_line(step));
-            }
-        }
         for moved in view.story.moved.iter().skip(self.moved) {
             self.moved += 1;
             progress.line(&format!(
@@ -190,44 +189,33 @@ impl StepsShown {
                 moved.instance, moved.name, moved.from, moved.to
             ));
         }
-        if view.job.state.is_final() {
-            closing_lines(&view.job).for_each(|line| progress.line(&line));
+        let phases = if progress.is_verbose {
+            let steps = view.job.steps.chunks(1);
+            steps.map(|step| Phase::new(&view.job, step)).collect()
+        } else {
+            Phase::all(&view.job)
+        };
+        for phase in &phases {
+            let Step { name, state, .. } = phase.step;
+            if state == JobState::Running && self.current_step != Some(name) {
+                self.current_step = Some(name);
+                progress.spin(phase.activity);
+            } else if state == JobState::Succeeded && !self.ended.contains(&name)
+                || state == JobState::Failed && view.job.state.is_final()
+            {
+                self.ended.push(name);
+                if progress.is_verbose {
+                    progress.line(&step_line(&phase.step));
+                } else {
+                    progress.line(&phase.line());
+                }
+            }
         }
         for finding in view.story.findings.iter().skip(self.findings) {
             self.findings += 1;
             progress.item(finding);
         }
-        let current = view
-            .job
-            .steps
-            .iter()
-            .find(|step| step.state == JobState::Running);
-        if let Some(step) = current
-            && self.current_step != Some(step.name)
-        {
-            self.current_step = Some(step.name);
-            progress.spin(step.name.label());
-        }
     }
-}
-
-/// True for a step that has succeeded without taking any time to speak of.
-fn is_instant(step: &Step) -> bool {
-    let times = step.started.zip(step.ended);
-    step.state == JobState::Succeeded
-        && times.is_none_or(|(started, ended)| ended.since(started) < NOTICEABLE)
-}
-
-/// One line for all instant steps of a job that has ended, and the line of its failed step.
-fn closing_lines(job: &Job) -> impl Iterator<Item = String> {
-    let instant = job.steps.iter().filter(|step| is_instant(step));
-    let names: Vec<&str> = instant.map(|step| step.name.label()).collect();
-    let folded = (!names.is_empty()).then(|| format!("  {:<10} ok", names.join(", ")));
-    let failed = job
-        .steps
-        .iter()
-        .filter(|step| step.state == JobState::Failed);
-    folded.into_iter().chain(failed.map(step_line))
 }
 
 /// A finished step, with its duration.
@@ -256,26 +244,8 @@ fn unreachable_stream() -> JobView {
 #[cfg(test)]
 mod tests {
     use common::time::Timestamp;
-    use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn instant_steps_share_a_line_before_the_failed_one() {
-        let step = |name, state, ended| json!({"name": name, "state": state, "started": 0, "ended": ended});
-        let steps = [
-            step("source", "succeeded", 0),
-            step("prepare", "succeeded", 9000),
-            step("place", "succeeded", 20),
-            step("start", "failed", 30),
-        ];
-        let job = json!({"id": 1, "kind": "deploy", "application": 1, "version": 1, "version_number": 1,
-            "state": "failed", "created": 0, "steps": steps});
-
-        let lines: Vec<String> = closing_lines(&serde_json::from_value(job).unwrap()).collect();
-
-        assert_eq!(lines, ["  source, place ok", "  start      FAILED  30ms"]);
-    }
 
     #[test]
     fn step_line_shows_its_duration() {

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use common::api::ProblemCode;
-use common::api::comparison::{Difference, DryRun};
+use common::api::comparison::{Difference, DryRun, Part};
 use common::api::{Endpoint, Form, JobStarted, Json, Names, NoQuery};
 use common::digest::Digest;
 use common::id::ApplicationId;
@@ -156,7 +156,11 @@ impl Connection {
     /// Prints a comparison as progress. That of a dry run is its result, and ends the verb.
     pub(crate) fn show_comparison(&self, dry_run: &DryRun) -> CommandResult {
         if !self.review.is_dry_run {
-            for (heading, items) in groups(&dry_run.comparison) {
+            let mut comparison = dry_run.comparison.clone();
+            if !self.progress.is_verbose {
+                comparison.iter_mut().for_each(simplify);
+            }
+            for (heading, items) in groups(&comparison) {
                 self.inform(&heading);
                 items.iter().for_each(|item| self.progress.item(item));
             }
@@ -169,6 +173,31 @@ impl Connection {
         })?;
         Err(CommandError::silent_exit(0))
     }
+}
+
+/// Rewords an effect that shows digests or internal keys. Commits and warnings stay as they are.
+fn simplify(effect: &mut Difference) {
+    /// The length of the ID of code that has no commit.
+    const DIGEST_LENGTH: usize = 16;
+    let is_digest =
+        |word: &str| word.len() == DIGEST_LENGTH && u64::from_str_radix(word, 16).is_ok();
+    effect.text = match (effect.part, effect.risk, effect.name.split_once('/')) {
+        (Part::Code, None, _) if effect.text.split(' ').any(is_digest) => {
+            let is_replaced = effect.text.contains('→');
+            format!("code: {}", if is_replaced { "changed" } else { "added" })
+        }
+        (Part::Process, None, Some((instance_type, key))) => {
+            let subject = match key {
+                "exclusive" => "deployment strategy",
+                "runtime" => "command or runtime",
+                "health" => "health check",
+                "startup" => "startup commands",
+                _ => &format!("`{key}` setting"),
+            };
+            format!("{subject} of `{instance_type}`: changed")
+        }
+        _ => return,
+    };
 }
 
 /// The lines of a comparison.
@@ -201,4 +230,39 @@ fn groups(comparison: &[Difference]) -> impl Iterator<Item = (String, Vec<PlanIt
         );
         (heading, others.chain(warnings).collect())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn digests_and_internal_keys_are_reworded_but_commits_are_not() {
+        let commits = "code: commit 788973d0 → commit 1e165cf2";
+        for (part, name, text, expected) in [
+            ("code", "", "code: 788973d06bf44517", "code: added"),
+            (
+                "code",
+                "",
+                "code: 788973d06bf44517 → 1e165cf2def8fc0d",
+                "code: changed",
+            ),
+            ("code", "", commits, commits),
+            (
+                "process",
+                "web/exclusive",
+                "key `web/exclusive`: changed",
+                "deployment strategy of `web`: changed",
+            ),
+        ] {
+            let effect = json!({"workspace": "default", "application": "shop", "part": part, "name": name, "text": text});
+            let mut effect: Difference = serde_json::from_value(effect).unwrap();
+
+            simplify(&mut effect);
+
+            assert_eq!(effect.text, expected);
+        }
+    }
 }

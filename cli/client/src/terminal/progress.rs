@@ -21,6 +21,8 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Prints progress.
 #[derive(Debug)]
 pub struct Progress {
+    /// True to show internal step names and digests.
+    pub(crate) is_verbose: bool,
     mode: Mode,
     bar: RefCell<Option<ProgressBar>>,
     /// The task whose progress is printed in lines: its name and its size.
@@ -49,6 +51,7 @@ impl Progress {
             Mode::Lines
         };
         Self {
+            is_verbose: false,
             mode,
             bar: RefCell::new(None),
             bytes: RefCell::default(),
@@ -83,13 +86,17 @@ impl Progress {
         }
     }
 
-    /// Shows a spinner with `text` on a terminal. It replaces the previous one.
+    /// Shows a spinner with `text` and the elapsed time on a terminal. It replaces the previous one.
     pub(crate) fn spin(&self, text: &str) {
         match self.mode {
             Mode::Silent | Mode::Lines => {}
             Mode::Terminal => {
                 self.clear();
-                let bar = ProgressBar::new_spinner().with_message(text.to_owned());
+                let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})")
+                    .expect("the template is constant and valid");
+                let bar = ProgressBar::new_spinner()
+                    .with_style(style)
+                    .with_message(text.to_owned());
                 bar.enable_steady_tick(TICK);
                 *self.bar.borrow_mut() = Some(bar);
             }

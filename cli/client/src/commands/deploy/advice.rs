@@ -7,6 +7,7 @@ use common::id::{ApplicationName, JobId};
 use common::plan::PlanItem;
 
 use crate::connection::Connection;
+use crate::connection::follow::NEXT_LINE;
 use crate::error::{CommandError, code};
 use crate::terminal::suggestion::typed_application;
 
@@ -29,10 +30,15 @@ pub(super) async fn explain(
     let (advice, next) = if view.current.is_none() && diagnosis::lacks_base_image(&output) {
         (BASE_IMAGE_ADVICE.to_owned(), BASE_IMAGE_ADVICE.to_owned())
     } else if let Some(advice) = diagnose(&view, &output) {
+        let separator = if connection.output.is_json() {
+            ". "
+        } else {
+            NEXT_LINE
+        };
         let rest = error
             .next
             .as_ref()
-            .map_or_else(String::new, |next| format!(". {next}"));
+            .map_or_else(String::new, |next| format!("{separator}{next}"));
         (advice.clone(), format!("{advice}; then try again{rest}"))
     } else {
         return error;
