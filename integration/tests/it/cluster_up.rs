@@ -371,6 +371,9 @@ mod gate {
             ],
         )?;
 
+        let transcript = output.replace(&servers.hostname(1), "HOSTNAME");
+        crate::transcripts::compare("up", "up --minimal one", &transcript)?;
+
         let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
         let before = servers.run(state).await?;
         let again = servers.run("pm up --minimal one").await?;

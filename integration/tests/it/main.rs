@@ -123,6 +123,8 @@ mod templates;
 #[cfg(test)]
 mod toolchains;
 #[cfg(test)]
+mod transcripts;
+#[cfg(test)]
 mod typing;
 #[cfg(test)]
 mod virtual_server;
