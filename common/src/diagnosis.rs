@@ -86,10 +86,27 @@ fn result_of_build(failed: &Failed<'_>) -> Option<String> {
     capture(pattern!(r"(?m)^pm: (the build has made .*)"), failed.output).map(str::to_owned)
 }
 
-fn missing_variables(failed: &Failed<'_>) -> Option<String> {
+/// The variables that a user must set, by a program's output. Empty if the program lacks a database, which comes first.
+#[must_use]
+pub fn variables_to_set(output: &str) -> Vec<String> {
+    let names = Some(unset_variables(output));
+    let names = names.filter(|names| database_of(names).is_none());
+    names.unwrap_or_default()
+}
+
+/// The database whose URL is among these variables.
+fn database_of(names: &[String]) -> Option<(&'static str, &'static str, &'static str)> {
+    let is_url_of =
+        |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
+    DATABASES
+        .into_iter()
+        .find(|&(plugin, ..)| is_url_of(plugin))
+}
+
+fn unset_variables(output: &str) -> Vec<String> {
     let messages = pattern!(
         r#"(?x)
-        raise\ KeyError\(key\)[^\n]*\n(?:[\ ^~]*\n)?KeyError:\ '(NAME)'
+        (?:raise\ KeyError\(key\)|<frozen\ os>)[^\n]*\n(?:[\ ^~]*\n)?KeyError:\ '(NAME)'
         | (?:getenv|environ\.get)\(['"](NAME)['"]\)\.[^\n]*\n(?:[\ ^~]*\n)?AttributeError:\ 'NoneType'
         | Set\ the\ (NAME)\ environment\ variable
         | (NAME)\ not\ found\.\ Declare\ it
@@ -101,25 +118,28 @@ fn missing_variables(failed: &Failed<'_>) -> Option<String> {
             .as_str()
     );
     let groups = messages
-        .captures_iter(failed.output)
+        .captures_iter(output)
         .filter_map(|all| all.iter().skip(1).flatten().next());
     let mut names: Vec<String> = groups.map(|name| name.as_str().to_owned()).collect();
-    if let Some((_, errors)) = failed.output.split_once(" for Settings\n") {
+    if let Some((_, errors)) = output.split_once(" for Settings\n") {
         let fields = pattern!(r"(?m)^(\w+)\n +[Ff]ield required").captures_iter(errors);
         names.extend(fields.map(|field| field[1].to_ascii_uppercase()));
     }
     names.sort();
     names.dedup();
-    let is_url_of =
-        |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
-    if let Some(database) = DATABASES.iter().find(|(plugin, ..)| is_url_of(plugin)) {
+    names
+}
+
+fn missing_variables(failed: &Failed<'_>) -> Option<String> {
+    let names = unset_variables(failed.output);
+    if let Some(database) = database_of(&names) {
         // Other databases have the same variable.
         let doubt = if database.0 == POSTGRES {
             "DATABASE_URL is not set. If it is for PostgreSQL, "
         } else {
             ""
         };
-        return create(failed, database).map(|advice| format!("{doubt}{advice}"));
+        return create(failed, &database).map(|advice| format!("{doubt}{advice}"));
     }
     let (application, names) = (failed.application, names.join(" "));
     let option = if pattern!(r"^(SECRET_KEY|JWT_SECRET|SESSION_SECRET)$").is_match(&names) {

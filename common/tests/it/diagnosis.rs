@@ -1,6 +1,6 @@
 //! The advice for the output of a failed start.
 
-use common::diagnosis::{Failed, diagnose, fixed_port, page_links};
+use common::diagnosis::{Failed, diagnose, fixed_port, page_links, variables_to_set};
 
 fn advice(output: &str, services: &[&str]) -> Option<String> {
     let services: Vec<String> = services
@@ -14,12 +14,25 @@ fn advice(output: &str, services: &[&str]) -> Option<String> {
     })
 }
 
+/// C2
+#[test]
+fn users_are_asked_for_missing_variables_but_not_for_the_url_of_a_database() {
+    let missing = |name: &str| variables_to_set(&format!("Error: {name} is not set"));
+
+    assert_eq!(missing("MAIL_FROM"), ["MAIL_FROM"]);
+    assert!(missing("DATABASE_URL").is_empty());
+}
+
 #[test]
 fn each_usual_failure_has_one_step() {
     let cases = [
         (
             "    raise KeyError(key) from None\nKeyError: 'STRIPE_KEY'",
             "`pm env set shop STRIPE_KEY`",
+        ),
+        (
+            "  File \"<frozen os>\", line 679, in __getitem__\nKeyError: 'MAIL_FROM'",
+            "`pm env set shop MAIL_FROM`",
         ),
         (
             "ImproperlyConfigured: Set the SECRET_KEY environment variable",
