@@ -41,6 +41,18 @@ pub fn error_line(output: &str) -> Option<String> {
     Some(line.chars().take(LINE_MAX_CHARACTERS).collect())
 }
 
+/// True if a line of a log reports an error. This is stricter than [`error_line`], because the program may be well.
+#[must_use]
+pub fn is_error(line: &str) -> bool {
+    const LEVELS: [&str; 5] = ["ERROR", "FATAL", "CRITICAL", "Traceback", "panicked"];
+    const LABELS: [&str; 5] = ["error:", "fatal:", "panic:", "[error]", "level=error"];
+    let mut words = line.split([' ', '\t', ':', '=', '"', '[', ']', '.']);
+    is_exception(line)
+        || words.any(|word| LEVELS.contains(&word))
+        || line.split(' ').any(|word| LABELS.contains(&word))
+        || line.contains(r#""level":"error""#)
+}
+
 /// The text of a line such as `a.c:2:10: fatal error: …`, without the prefix that npm adds.
 fn compiler_error(line: &str) -> Option<&str> {
     let (start, _) = line.split_once(" error: ")?;
@@ -66,6 +78,26 @@ fn has_error_word(line: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// C6
+    #[test]
+    fn line_that_only_mentions_an_error_is_not_one() {
+        for (line, expected) in [
+            ("KeyError: 'A'", true),
+            ("[12:30:01] [ERROR] Worker failed to boot.", true),
+            ("ERROR:root:no mail", true),
+            ("production.ERROR: no mail", true),
+            ("PHP Fatal error: no mail", true),
+            ("time=1 level=error msg=slow", true),
+            (r#"{"level":"error","msg":"slow"}"#, true),
+            (r#"{"level":"info","error":null}"#, false),
+            ("GET /error 404 Not Found", false),
+            ("compiled with 0 errors", false),
+            ("ON_ERROR_STOP=1", false),
+        ] {
+            assert_eq!(is_error(line), expected, "{line}");
+        }
+    }
 
     #[test]
     fn error_is_found_before_stack_frames_and_epilogues() {

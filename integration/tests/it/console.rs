@@ -112,6 +112,31 @@ async fn first_day_needs_only_a_browser() -> Result<()> {
     Ok(())
 }
 
+/// C2, C6, C7
+#[tokio::test]
+async fn failure_leads_with_its_error_and_the_missing_variable() -> Result<()> {
+    require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
+    let dev = DevProcess::start().await?;
+    let project = dev.directory().join("project");
+    std::fs::create_dir(&project)?;
+    let crash = "import os\nprint('loading\\n' * 40, flush=True)\nos.environ['MAIL_FROM']\n";
+    let established = "established-shop-with-a-long-name";
+    for (name, start) in [("fresh", crash), (established, ""), (established, crash)] {
+        let manifest = include_str!("console/manifest.yml").replace("shop", name);
+        let program = [start, include_str!("console/app.py")].concat();
+        std::fs::write(project.join("manifest.yml"), manifest)?;
+        std::fs::write(project.join("app.py"), program)?;
+        let deployed = dev.pm(&["deploy", &*project.to_string_lossy()]).await?;
+        assert_eq!(deployed.success().is_ok(), start.is_empty());
+    }
+    let invitation = invite(&dev, "grace").await?;
+
+    let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
+    run_script("failure", &dev, &[&base, &invitation]).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
 fn browser() -> Result<reqwest::Client> {
     let browser = reqwest::Client::builder().no_proxy();
     let browser = browser.redirect(reqwest::redirect::Policy::none());

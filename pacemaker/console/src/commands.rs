@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::invalid;
-use crate::output::tail;
+use crate::output::{cause, tail};
 use crate::page::{advice, live, read_fields, sentence};
 
 /// The most bytes in the fields of a form, which may include a compose file.
@@ -168,6 +168,7 @@ impl Render for CommandFailure {
         html! {
             section .trouble role="alert" {
                 h2 { (advice(&self.why, None)) }
+                (cause(&self.output))
                 @if !self.faults.is_empty() { ul { @for fault in &self.faults { li { "Line " (fault.line) ": " (sentence(&fault.message)) } } } }
                 @if let Some(next) = &self.next { p { (advice(next, None)) } }
                 (tail(&self.output))

@@ -1,6 +1,7 @@
 //! The lines of the Logs page: each with its time, which links to it, and its instance.
 
 use common::api::logs::LogLine;
+use common::error_line::is_error;
 use common::id::{InstanceId, InstanceTypeName};
 use common::log_lines::LineSplitter;
 use maud::{Markup, html};
@@ -74,10 +75,12 @@ pub(crate) fn show(line: &LogLine) -> Markup {
         }
         None => format!("at={}#{}", line.time, id.as_deref().unwrap_or_default()),
     };
+    let (text, request) = (readable(&line.line), line.request.as_ref());
+    let has_failed = request.map_or_else(|| is_error(&text), |request| request.status >= 500);
     html! {
-        div id=[&id] {
+        div id=[&id] class=[has_failed.then_some("error")] {
             @if line.time.0 > 0 { a .at href={ "?" (link) } data-time=(line.time.0) { (line.time) } }
-            span .from { (line.source()) } (readable(&line.line)) "\n"
+            span .from { (line.source()) } (text) "\n"
         }
     }
 }

@@ -47,6 +47,11 @@ pub(crate) fn capitalized(text: &str) -> String {
     first.into_iter().flatten().chain(letters).collect()
 }
 
+/// A hostname or URL that wraps after its dots, and so not inside a word or a port.
+pub(crate) fn wrapping(name: &str) -> Markup {
+    html! { @for part in name.split_inclusive('.') { (part) @if part.ends_with('.') { wbr; } } }
+}
+
 /// The state of an application: its tone and its label.
 pub(crate) fn app_status(view: &ApplicationView) -> (Tone, String) {
     match view.condition.as_ref().map(|condition| condition.state) {
@@ -190,6 +195,11 @@ mod tests {
         for state in Condition::ALL {
             assert_eq!(condition_tone(state) <= Tone::Odd, state.is_problem());
         }
+    }
+
+    #[test]
+    fn hostname_wraps_only_after_its_dots() {
+        assert_eq!(wrapping("a.b.test:80").0, "a.<wbr>b.<wbr>test:80");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use anstream::adapter::strip_str;
 use common::api::logs::LogTimes;
+use common::error_line::{error_line, is_error};
 use common::log_lines::{LineSplitter, RawLine};
 use maud::{Markup, html};
 
@@ -28,7 +29,12 @@ impl Lines {
 }
 
 fn show(line: &RawLine) -> Markup {
-    html! { div { (readable(&String::from_utf8_lossy(&line.bytes))) "\n" } }
+    show_text(&String::from_utf8_lossy(&line.bytes))
+}
+
+fn show_text(line: &str) -> Markup {
+    let text = readable(line);
+    html! { div class=[is_error(&text).then_some("error")] { (text) "\n" } }
 }
 
 /// The text that a terminal would show.
@@ -40,11 +46,17 @@ pub(crate) fn readable(line: &str) -> String {
     visible.filter(is_shown).collect()
 }
 
+/// The line of a failed program's output that says what went wrong; empty if there is none.
+pub(crate) fn cause(output: &str) -> Markup {
+    let line = error_line(&strip_str(output).to_string());
+    html! { @if let Some(line) = line { code .cause { (readable(&line)) } } }
+}
+
 /// The stored end of a failed program's output, as a whole: its error may come before a long stack.
 pub(crate) fn tail(output: &str) -> Markup {
     html! {
         @if !output.trim().is_empty() {
-            pre .log tabindex="0" { @for line in output.trim_end().lines() { (readable(line)) "\n" } }
+            pre .log tabindex="0" { div { @for line in output.trim_end().lines() { (show_text(line)) } } }
         }
     }
 }
@@ -70,6 +82,18 @@ mod tests {
             .iter()
             .map(|line| line.clone().into_string())
             .collect()
+    }
+
+    /// C2, C6
+    #[test]
+    fn error_is_picked_out_and_marked_as_text() {
+        let output = "starting\n\x1b[31mTypeError\x1b[0m: <b>\n    at main (a.js:1)\n";
+
+        let (line, all) = (cause(output).into_string(), tail(output).into_string());
+
+        assert_eq!(line, r#"<code class="cause">TypeError: &lt;b&gt;</code>"#);
+        assert!(all.contains(r#"<div class="error">TypeError"#), "{all}");
+        assert!(all.contains("<div>starting"), "{all}");
     }
 
     #[test]

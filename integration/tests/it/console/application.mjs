@@ -42,17 +42,17 @@ export async function configure(page, values) {
 }
 
 /// Adds or replaces a variable.
-export async function setVariable(page, name, value) {
+export async function setVariable(page, name, value, button = "Apply") {
   await openTab(page, "Variables");
   await page.getByLabel("Name", { exact: true }).fill(name);
   await page.getByLabel("Value", { exact: true }).fill(value);
-  await press(page, "Apply");
+  await press(page, button);
 }
 
 /// Gives a first release that has failed another value of a variable, and starts it again.
 export async function retryWith(page, name, value) {
-  await Promise.all([page.waitForResponse((response) => response.request().method() === "POST"), setVariable(page, name, value)]);
-  await deploy(page, "done", "Try again");
+  await setVariable(page, name, value, "Save and try again");
+  await jobEnds(page, "done");
 }
 
 /// Waits until the job on this page is done, and opens a tab of its application.

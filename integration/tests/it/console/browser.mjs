@@ -120,26 +120,71 @@ export async function inspect(page, modules, suffix = "") {
     const faults = await page.evaluate(async () => {
       const { violations } = await axe.run({ preload: false, resultTypes: ["violations"] });
       const all = violations.flatMap((one) => one.nodes.map((node) => `${one.id}: ${node.html} ${node.failureSummary}`));
+      for (const tabs of document.querySelectorAll(".part > .tabs")) {
+        if (tabs.firstElementChild.offsetTop !== tabs.lastElementChild.offsetTop) all.push("the tabs take two rows");
+      }
+      for (const { previousSibling, nextSibling } of document.querySelectorAll(":is(.box, .address, th) wbr")) {
+        for (const word of [previousSibling, nextSibling].filter((node) => /^[\w:.]+$/.test(node?.data ?? ""))) {
+          const range = new Range();
+          range.selectNode(word);
+          if (new Set([...range.getClientRects()].map((box) => box.top)).size > 1) all.push(`a line ends inside ${word.data}`);
+        }
+      }
       return document.documentElement.scrollWidth > innerWidth ? [...all, "wider than the screen"] : all;
     });
     assert.deepEqual(faults, [], `${page.url()} at ${width} pixels`);
+    await checkControls(page);
   }
-  await checkMainButtonUnderPointer(page);
 }
 
-/// C1
-async function checkMainButtonUnderPointer(page) {
-  const box = await page.evaluate(() => {
-    const buttons = [...document.querySelectorAll(".main")].filter((button) => button.checkVisibility());
-    return buttons.at(-1)?.getBoundingClientRect().toJSON();
+/// The distance of an element from the top of the page on a phone, in screens.
+export async function screensAbove(locator) {
+  const page = locator.page();
+  const before = page.viewportSize();
+  await locator.waitFor();
+  await page.setViewportSize({ width: 390, height: 800 });
+  let box = null;
+  // An update of the page may replace the element.
+  while (!box) box = await locator.boundingBox();
+  const scrolled = await page.evaluate(() => scrollY);
+  await page.setViewportSize(before);
+  return (box.y + scrolled) / 800;
+}
+
+/// C1: each control has the contrast of WCAG AA under the pointer and with focus, and so has its focus ring.
+async function checkControls(page) {
+  const faults = await page.evaluate(() => {
+    const luminance = (color) => {
+      const parts = color.match(/[\d.]+/g).map((part) => part / 255);
+      const [red, green, blue] = parts.map((part) => (part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4));
+      return 0.2126 * red + 0.7152 * green + 0.0722 * blue;
+    };
+    const contrast = (color, element) => {
+      const { backgroundColor } = getComputedStyle(element);
+      if (backgroundColor.startsWith("rgba")) return contrast(color, element.parentElement);
+      const ratio = (luminance(color) + 0.05) / (luminance(backgroundColor) + 0.05);
+      return Math.max(ratio, 1 / ratio);
+    };
+    // A class has the specificity of a pseudo-class, and all controls can have it at once.
+    const sheet = new CSSStyleSheet();
+    const rules = [...document.styleSheets[0].cssRules].map((rule) => rule.cssText).join("\n");
+    sheet.replaceSync(rules.replaceAll(":hover", ".pointed").replace(/:focus(-visible)?(?!-)/g, ".focused"));
+    document.adoptedStyleSheets = [sheet];
+    const all = document.querySelectorAll("a[href], button:enabled, summary, input:enabled, select:enabled, textarea:enabled");
+    const controls = [...all].filter((control) => control.checkVisibility({ opacityProperty: true }));
+    const faults = [];
+    for (const state of ["pointed", "focused"]) {
+      for (const control of controls) control.classList.add(state);
+      for (const control of controls) {
+        const { color, outlineColor, outlineStyle } = getComputedStyle(control);
+        const hasRing = outlineStyle !== "none" && contrast(outlineColor, control.parentElement) >= 3;
+        if (contrast(color, control) < 4.5) faults.push(`faint text: ${control.outerHTML}`);
+        if (state === "focused" && !hasRing) faults.push(`faint focus ring: ${control.outerHTML}`);
+      }
+      for (const control of controls) control.classList.remove(state);
+    }
+    document.adoptedStyleSheets = [];
+    return faults;
   });
-  if (!box) return;
-  await page.mouse.move(box.x + box.width / 2, box.y + box.height / 2);
-  const unreadable = await page.evaluate(() => {
-    const lightness = (color) => color.match(/\d+/g).slice(0, 3).reduce((sum, part) => sum + part / 3, 0);
-    const styles = [...document.querySelectorAll(".main:hover")].map((button) => getComputedStyle(button));
-    return styles.some((style) => Math.abs(lightness(style.color) - lightness(style.backgroundColor)) < 80);
-  });
-  await page.mouse.move(0, 0);
-  assert.ok(!unreadable, `${page.url()}: the main button is unreadable under the pointer`);
+  assert.deepEqual(faults, [], page.url());
 }

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { afterJob, configure, deploy, jobEnds, openTab, retryWith, serves, type } from "./application.mjs";
+import { afterJob, configure, deploy, jobEnds, openTab, serves, setVariable, type } from "./application.mjs";
 import { accept, agree, choose, confirm, follow, inspect, press, run, submit, tell } from "./browser.mjs";
 
 const [, , modules, directory, base, invitation, receiver] = process.argv;
@@ -26,7 +26,9 @@ async function deployTwice(page, visitor) {
   await run(page, "Update the plan", /serve\.py/);
   await submit(page, { "Variables": "TILL=stolen" });
   await deploy(page, "failed");
-  await retryWith(page, "TILL", "full");
+  const saved = page.waitForResponse((response) => response.request().method() === "POST");
+  await Promise.all([saved, setVariable(page, "TILL", "full", "Only save")]);
+  await deploy(page, "done", "Try again");
   const address = await page.locator(".result .address").getAttribute("href");
   await serves(visitor, address, 200, "first");
 

@@ -3,7 +3,7 @@
 use common::id::ApplicationId;
 use maud::{Markup, html};
 
-use crate::labels::capitalized;
+use crate::labels::{capitalized, wrapping};
 
 /// The verbs of `pm`, each with the place in the console that does the same, and its path below the application's.
 const CONTROLS: [(&str, &str, &str); 10] = [
@@ -87,7 +87,7 @@ fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
         parts.push(match (replace(name), before.strip_suffix("run ").or_else(|| before.strip_suffix("Run "))) {
             (Some(control), Some(start)) => html! { (start) @if before.ends_with("Run ") { "Use " } @else { "use " } (control) },
             (Some(control), None) => html! { (before) (control) },
-            (None, _) => html! { (before) code { (name) } },
+            (None, _) => html! { (before) code { (wrapping(name)) } },
         });
         rest = after;
     }

@@ -131,6 +131,13 @@ impl ApplicationPage {
         self.may(Developer)
     }
 
+    /// True if a first release was built but is not live, so that it can start again with other settings.
+    fn can_retry(&self) -> bool {
+        let newest = self.view.versions.first();
+        let is_built = newest.is_some_and(|newest| newest.state != VersionState::New);
+        is_built && self.view.current.is_none() && self.view.job.is_none()
+    }
+
     /// The path of a page or form of the application.
     fn path(&self, rest: &str) -> String {
         format!("/apps/{}{rest}", self.view.id)
@@ -185,13 +192,6 @@ impl ApplicationPage {
                 (action(&self.path("/stop"), "Stop", &format!("Stop all instances and crons of {}? It keeps its data.", view.name), &[]))
             }
         };
-        // A first release that was built can start again with other settings.
-        let can_retry = view.current.is_none()
-            && view.job.is_none()
-            && view
-                .versions
-                .first()
-                .is_some_and(|newest| newest.state != VersionState::New);
         html! {
             div .head {
                 span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
@@ -203,7 +203,7 @@ impl ApplicationPage {
                     @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }
                     @if self.may_change() {
                         @if view.stopped.is_some() { form method="post" action=(self.path("/start")) { button { "Start" } } }
-                        @if can_retry { form method="post" action=(self.path("/restart")) { button { "Try again" } } }
+                        @if self.can_retry() { form method="post" action=(self.path("/restart")) { button { "Try again" } } }
                         a .button .main href=(self.path("/deploy")) { "Deploy" }
                         (menu(&view.name, &rare))
                     }

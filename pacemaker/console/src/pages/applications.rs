@@ -22,7 +22,7 @@ use super::jobs::failed_deployment;
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{has_request_count, is_measured, sparkline};
 use crate::labels::{
-    Tone, app_status, author, current, milli, missing, state, time, variant_label,
+    Tone, app_status, author, current, milli, missing, state, time, variant_label, wrapping,
 };
 use crate::page::{Page, Section, page};
 use crate::{Console, problems};
@@ -213,7 +213,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
                         span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
                             a .row href={ "/apps/" (view.id) } { (view.name) }
                         @if has_workspaces { " " span .tag { (view.workspace) } }
-                        @if let Some(url) = view.urls.first() { small .wide { (url.split('/').nth(2).unwrap_or(url)) } }
+                        @if let Some(url) = view.urls.first() { small .wide { (wrapping(url.split('/').nth(2).unwrap_or(url))) } }
                     }
                     td {
                         @if view.current.is_some() || !row.has_failed_deployment { (state(*tone, words)) " " }

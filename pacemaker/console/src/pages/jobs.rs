@@ -7,7 +7,7 @@ use axum::extract::{Path, Query};
 use axum::response::Response;
 use axum::routing::get;
 use common::api::jobs::ABORT;
-use common::api::{ApplicationView, NoQuery};
+use common::api::{ApplicationView, NoQuery, VersionView};
 use common::id::JobId;
 use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, Step, StepName};
 use http::HeaderMap;
@@ -131,6 +131,15 @@ pub(super) fn job_state(job: &Job) -> Markup {
     state(tone, label)
 }
 
+/// True if a release runs the code of earlier releases that never went live.
+pub(super) fn is_retry(view: &ApplicationView, release: &VersionView) -> bool {
+    let mut attempts = view.versions.iter().filter(|other| {
+        other.number < release.number && other.repeats.or(Some(other.number)) == release.repeats
+    });
+    // Once the first attempt is forgotten, a release that was live may be too.
+    attempts.clone().any(|other| other.repeats.is_none()) && attempts.all(|other| other.is_untried)
+}
+
 /// The title of a job.
 pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String {
     if let Some(point) = job.point {
@@ -138,11 +147,17 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
     }
     let mut versions = application.into_iter().flat_map(|view| &view.versions);
     let created = versions.find(|one| one.id == job.version && one.created == job.created);
-    if let Some(repeated) = created.filter(|one| one.repeats.is_some()) {
+    if let Some((view, repeated)) = application.zip(created)
+        && let Some(original) = repeated.repeats
+        && !is_retry(view, repeated)
+    {
         let Some(change) = &repeated.change else {
             return "Restart".to_owned();
         };
         return match Vec::from_iter(&repeated.changed_variables).as_slice() {
+            [] if job.kind == JobKind::Rollback => {
+                format!("Rollback to the code of release {original}")
+            }
             [] => capitalized(&change.replace('`', "")),
             [(name, false)] => format!("Removing {name}"),
             [(name, true)] => format!("Applying {name}"),

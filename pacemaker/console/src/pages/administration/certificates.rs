@@ -10,7 +10,7 @@ use super::{dns, frame};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{action, field, fields_form, joined, optional, parse, table};
-use crate::labels::{Tone, state, time};
+use crate::labels::{Tone, state, time, wrapping};
 use crate::page::{FormResponse, Page, form, page, redirect, sentence};
 use common::api::certificates::{
     ADD, AuthorityRequest, LIST, NewAuthority, NewCertificate, REMOVE, SET_AUTHORITY,
@@ -42,14 +42,14 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (rights, all, cluster) = (rights.ok_or_else(Refusal::no_such_page)?, all?, cluster?);
     let missing = all.missing.iter().map(|one| {
         html! {
-            th scope="row" .value { (one.name) }
+            th scope="row" .value { (wrapping(&one.name)) }
             td { (state(Tone::Odd, "Missing")) small { (sentence(&one.why)) } }
             td .actions {}
         }
     });
     let present = all.certificates.iter().map(|one| html! {
         @let names = Vec::from_iter(&one.names);
-        th scope="row" .value { (joined(&names, ", ")) }
+        th scope="row" .value { (wrapping(&joined(&names, ", "))) }
         td { (state(Tone::Good, if one.is_renewed { "Renewed automatically" } else { "Added" })) small { "expires " (time(one.until)) } }
         td .actions { @if let Some(name) = names.first() {
             (action("/admin/certificates/remove", "Remove", &format!("Remove the certificate of {name}?"), &[("hostname", name)]))

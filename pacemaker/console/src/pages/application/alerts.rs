@@ -16,7 +16,7 @@ use node::tls::wall_clock;
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Tone, app_status, current, has_crashed, pluralize, time};
-use crate::output::tail;
+use crate::output::{cause, tail};
 use crate::page::{EMPTY, advice, sentence};
 use crate::pages::approvals;
 use crate::pages::jobs::failed_deployment;
@@ -190,11 +190,11 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     html! {
         section .trouble {
             h2 { (view.name) ": " (label) }
+            @if let Some(failure) = failure { (cause(&failure.output_tail)) }
             @if let Some(condition) = view.condition.as_ref().filter(|condition| !condition.reason.is_empty()) {
                 p { (advice(&condition.reason, Some(view.id))) }
             }
             ul { @for cause in &causes { li { (cause) } } }
-            @if let Some(failure) = failure { (tail(&failure.output_tail)) }
             div .actions {
                 a .button href=(app.path("/logs")) { "View logs" }
                 @if !view.failing_crons.is_empty() { a .button href=(app.path("/crons")) { "View crons" } }
@@ -206,6 +206,7 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
                     }
                 }
             }
+            @if let Some(failure) = failure { (tail(&failure.output_tail)) }
             @if let Some(explanation) = explanation {
                 details .below {
                     summary { "Details" }

@@ -20,8 +20,9 @@ use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, empty_state, menu, reviewed_action};
 use crate::labels::{Tone, author, current, state, time};
+use crate::output::cause;
 use crate::page::{EMPTY, FormResponse, Page, folded, form, page};
-use crate::pages::jobs::{job_state, title};
+use crate::pages::jobs::{is_retry, job_state, title};
 use crate::pages::new_application::update_form;
 
 /// The number of jobs to read.
@@ -119,13 +120,14 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
     let text = html! {
         @if let Some(job) = job { a .row href={ "/jobs/" (job.id) } { (name) } } @else { b { (name) } }
         div .hint .current[release.is_current] {
-            @if let Some(change) = &release.change { (folded(change)) }
+            @if let (Some(first), true) = (release.repeats, is_retry(&app.view, release)) { "Another attempt at release " (first) }
+            @else if let Some(change) = &release.change { (folded(change)) }
             @else if let Some(repeated) = release.repeats { "Restarted with the code of release " (repeated) }
             @else if let Some(revision) = &release.revision { (revision) " (" (revision.author) ")" }
             @else if let Some(recipe) = &release.recipe { (recipe.name) " " (recipe.version) }
             @else { "New code" }
         }
-        @if let Some((job, failure)) = job.and_then(|job| Some((job, job.failure.as_ref()?))) { small { (headline(job, failure)) } }
+        @if let Some((job, failure)) = job.and_then(|job| Some((job, job.failure.as_ref()?))) { small { (headline(job, failure)) (cause(&failure.output_tail)) } }
         @if let Some(reason) = &release.retreat { small { "It was rolled back automatically: " (reason) } }
         @if release.is_current {
             @for tool in &release.tools {

@@ -17,7 +17,7 @@ use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{field, parse};
-use crate::labels::{Tone, non_empty, state, time};
+use crate::labels::{Tone, non_empty, state, time, wrapping};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -71,7 +71,7 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
     };
     html! {
         tr {
-            th scope="row" { (domain.name) @if let Some(to) = &domain.redirect_to { small { "redirects to " (to) } }
+            th scope="row" { (wrapping(&domain.name)) @if let Some(to) = &domain.redirect_to { small { "redirects to " (wrapping(&to.to_string())) } }
                 small .narrow { @if domain.certified_until.is_some_and(|until| until >= wall_clock()) { "HTTPS" } @else { "No certificate" } } }
             td .wide {
                 @match domain.certified_until {
@@ -136,7 +136,7 @@ async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageRe
     let app = ApplicationPage::of(&visitor, id).await?;
     let checked = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
     let page = app.page("/domains").fixed(html! {
-        h2 { (domain) }
+        h2 { (wrapping(&domain.to_string())) }
         @match &checked.missing {
             None => p { (state(Tone::Good, "The domain points to the routers.")) },
             Some(missing) => p .trouble { (sentence(missing)) },
@@ -146,7 +146,7 @@ async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageRe
             table .rows {
                 thead { tr { th { "Name" } th { "Type" } th { "Value" } } }
                 tbody { @for address in &checked.routers { tr {
-                    th scope="row" { code data-copy { (domain) } }
+                    th scope="row" { code data-copy { (wrapping(&domain.to_string())) } }
                     td { @if address.is_ipv4() { "A" } @else { "AAAA" } }
                     td { code data-copy { (address) } }
                 } } }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::jobs::{self, JobView};
 use common::api::settings::{LIST, SettingFilter};
-use common::api::{JobFilter, NoQuery, WatchQuery};
+use common::api::{JobFilter, NoQuery, VersionState, WatchQuery};
+use common::diagnosis::{Failed, diagnose, variables_to_set};
 use common::id::JobId;
 use common::job::{CLUSTER, Job, JobFailure, JobKind, JobState, StepName};
 use common::plan::{PlanItem, PlanItemKind};
@@ -16,8 +17,8 @@ use super::{ApplicationPage, variables};
 use crate::Console;
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::action;
-use crate::labels::{author, time};
-use crate::output::{tail, viewer};
+use crate::labels::{author, current, time, wrapping};
+use crate::output::{cause, tail, viewer};
 use crate::page::review::effects;
 use crate::page::{EMPTY, Page, Section, advice, control_in, page};
 use crate::pages::jobs::{first_output, job_state, phases, title};
@@ -98,12 +99,9 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
 /// The result or the failure; empty while the job runs.
 async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Markup {
     let job = &view.job;
-    let filter = JobFilter::newest(job.application, 1);
-    let newest = visitor
-        .get(&jobs::LIST, (), &filter)
-        .await
-        .unwrap_or_default()
-        .pop();
+    let filter = JobFilter::newest(job.application, 2);
+    let recent = visitor.get(&jobs::LIST, (), &filter).await;
+    let recent = recent.unwrap_or_default();
     let is_switch = matches!(
         job.kind,
         JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start
@@ -115,15 +113,16 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
         EMPTY
     };
     html! {
-        @if let Some(later) = newest.filter(|newest| newest.id > job.id) {
-            p .hint { "Later: " a href={ "/jobs/" (later.id) } { (title(&later, Some(&app.view))) } " " (job_state(&later)) }
+        @if let Some(later) = recent.first().filter(|newest| newest.id > job.id) {
+            p .hint { "Later: " a href={ "/jobs/" (later.id) } { (title(later, Some(&app.view))) } " " (job_state(later)) }
         }
         @if let Some(failure) = &job.failure { (failure_box(app, (job, failure), &view.story.findings, &EMPTY)) }
+        @if let [newest, earlier] = recent.as_slice() { @if is_live && newest.id == job.id { (retry_offer(app, earlier)) } }
         @if is_live && !view.urls.is_empty() {
             section .card .result {
                 dl .facts {
                     dt { "Address" }
-                    dd { @for url in &view.urls { div { a .address href=(url) rel="noreferrer" data-copy { (url) } } } }
+                    dd { @for url in &view.urls { div { a .address href=(url) rel="noreferrer" data-copy { (wrapping(url)) } } } }
                     (account)
                 }
                 @if let (Some(url), Some(_)) = (view.urls.first(), &view.story.first_steps) {
@@ -137,6 +136,24 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
         }
         @if job.failure.is_none() { (plan::notes(&view.story.findings, Some(job.application))) }
     }
+}
+
+/// The button for new code that failed just before the variables were changed. That change has restarted the old code.
+fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
+    let (view, number) = (&app.view, earlier.version_number);
+    let has_failed = earlier.kind == JobKind::Deploy && earlier.state == JobState::Failed;
+    let is_built = view.versions.iter().any(|release| {
+        release.id == earlier.version && release.is_untried && release.state != VersionState::New
+    });
+    let is_changed = current(view)
+        .is_some_and(|release| release.number > number && !release.changed_variables.is_empty());
+    // A safe update would be repeated without its backup.
+    html! { @if has_failed && is_built && is_changed && !earlier.is_safe_update() && app.may_change() {
+        form .note .actions method="post" action=(app.path(&format!("/versions/{number}/promote"))) {
+            "The variables are saved, but the old code still runs."
+            button .main { "Try release " (number) " again" }
+        }
+    } }
 }
 
 /// The rows with the answers that a recipe has made its first account from.
@@ -154,7 +171,22 @@ async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     }
 }
 
-/// The error of a job, its output, and the buttons that lead to a fix.
+/// The remedy that the output of the newest release shows, and the variables to ask for.
+fn remedy(app: &ApplicationPage, job: &Job, output: &str) -> Option<(String, Vec<String>)> {
+    let newest = app.view.versions.first()?;
+    if newest.id != job.version || !newest.is_untried || !app.may_change() {
+        return None;
+    }
+    let services: Vec<_> = app.view.used_services().map(|(plugin, _)| plugin).collect();
+    let failed = Failed {
+        application: &app.view.name,
+        services: &services,
+        output,
+    };
+    Some((diagnose(&failed)?, variables_to_set(output)))
+}
+
+/// The error of a job, then its remedy, and then its output.
 pub(super) fn failure_box(
     app: &ApplicationPage,
     (job, failure): (&Job, &JobFailure),
@@ -162,9 +194,15 @@ pub(super) fn failure_box(
     more: &Markup,
 ) -> Markup {
     let id = Some(app.view.id);
-    let mut texts = findings
-        .iter()
-        .map(|item| &item.text)
+    let (remedy, missing) = remedy(app, job, &failure.output_tail).unwrap_or_default();
+    // `pm` stores the same remedy with the job, but its command may name the workspace.
+    let reason = remedy.split("`pm ").next().unwrap_or_default();
+    let notices = findings.iter().filter(|item| {
+        item.kind == PlanItemKind::Notice && (reason.is_empty() || !item.text.starts_with(reason))
+    });
+    let texts = findings.iter().map(|item| &item.text);
+    let mut texts = std::iter::once(&remedy)
+        .chain(texts)
         .chain([&failure.message]);
     let fix = texts
         .find_map(|text| control_in(text))
@@ -176,14 +214,16 @@ pub(super) fn failure_box(
     html! {
         section .trouble {
             h2 { (headline(job, failure)) }
-            @for item in findings.iter().filter(|item| item.kind == PlanItemKind::Notice) { p { (advice(&item.text, id)) } }
-            (tail(&failure.output_tail))
+            (cause(&failure.output_tail))
+            @if !missing.is_empty() { (variables::missing_form(app, &missing)) } @else if !remedy.is_empty() { p { (advice(&remedy, id)) } }
+            @for item in notices { p { (advice(&item.text, id)) } }
             p { (advice(&failure.message, id)) " " (advice(job.describe_leftovers(), id)) }
             div .actions {
-                @if app.may_change() { a .button .main href=(app.path(&path)) { (label) } }
+                @if app.may_change() && missing.is_empty() { a .button .main href=(app.path(&path)) { (label) } }
                 @if let Some(instance) = failure.instance { a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View the program's log" } }
                 (more)
             }
+            (tail(&failure.output_tail))
         }
     }
 }

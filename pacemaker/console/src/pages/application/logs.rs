@@ -153,24 +153,26 @@ fn fields(app: &ApplicationPage, filter: &Filter) -> Markup {
     html! {
         form .search method="get" action=(app.path("/logs")) {
             input type="search" name="q" value=(filter.q) placeholder="Text or request ID" aria-label="Search logs";
-            select name="show" aria-label="Log" data-submit {
-                option value="" { "Output" }
-                option value="requests" selected[filter.show == "requests"] { "Requests" }
-            }
-            select name="type" aria-label="Instance type" data-submit {
-                option value="" { "All types" }
-                @for name in types { option value=(name) selected[name == filter.instance_type] { (name) } }
-            }
-            select name="instance" aria-label="Instance" data-submit {
-                option value="" { "All instances" }
-                @for one in &all {
-                    option value=(one.instance) selected[one.instance.to_string() == filter.instance] { (one.label()) }
+            div .filters {
+                select name="show" aria-label="Log" data-submit {
+                    option value="" { "Output" }
+                    option value="requests" selected[filter.show == "requests"] { "Requests" }
                 }
-                @if !filter.instance.is_empty() && !all.iter().any(|one| one.instance.to_string() == filter.instance) {
-                    option value=(filter.instance) selected { (filter.instance) }
+                select name="type" aria-label="Process" data-submit {
+                    option value="" { "All processes" }
+                    @for name in types { option value=(name) selected[name == filter.instance_type] { (name) } }
                 }
+                select name="instance" aria-label="Instance" data-submit {
+                    option value="" { "All instances" }
+                    @for one in &all {
+                        option value=(one.instance) selected[one.instance.to_string() == filter.instance] { (one.label()) }
+                    }
+                    @if !filter.instance.is_empty() && !all.iter().any(|one| one.instance.to_string() == filter.instance) {
+                        option value=(filter.instance) selected { (filter.instance) }
+                    }
+                }
+                label { "Until " input type="datetime-local" name="until" step="1" data-until=[time(&filter.until).map(|time| time.0)]; }
             }
-            label { "Until " input type="datetime-local" name="until" step="1" data-until=[time(&filter.until).map(|time| time.0)]; }
             button { "Search" }
         }
     }

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use super::ApplicationPage;
 use crate::fields::joined;
 use crate::icons::{icon, release_icon, service_icon};
-use crate::labels::{Tone, current, state, time, type_state};
+use crate::labels::{Tone, current, state, time, type_state, wrapping};
 
 pub(super) fn parts(app: &ApplicationPage) -> Markup {
     let view = &app.view;
@@ -21,7 +21,7 @@ pub(super) fn parts(app: &ApplicationPage) -> Markup {
             div .parts {
                 section {
                     h2 { "Domains" }
-                    @for url in &view.urls { a .box href=(url) rel="noreferrer" { (icon("domain")) div { b { (url.split('/').nth(2).unwrap_or(url)) } } } }
+                    @for url in &view.urls { a .box href=(url) rel="noreferrer" { (icon("domain")) div { b { (wrapping(url.split('/').nth(2).unwrap_or(url))) } } } }
                     @if view.urls.is_empty() { small { "None" } }
                 }
                 section { h2 { "Processes" } @for one in types { div .box { (release_icon(current(view))) div { (process(one)) } } } }

@@ -12,8 +12,9 @@ use maud::{Markup, html};
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
 use crate::labels::{Tone, author, has_crashed, time};
+use crate::output::cause;
 use crate::page::{advice, folded, sentence};
-use crate::pages::jobs::{title, tone_of};
+use crate::pages::jobs::{is_retry, title, tone_of};
 
 /// The number of events to show, and to read from each source.
 pub(super) const EVENTS_SHOWN: u16 = 20;
@@ -116,11 +117,14 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
         a .row href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
         @if job.state != JobState::Succeeded { " " span .(tone.class()) { (outcome.to_lowercase()) } }
         @if let Some(version) = created {
-            @if version.repeats.is_some() { small { "Release " (version.number) } }
+            @if version.repeats.is_some() && !is_retry(view, version) { small { "Release " (version.number) } }
             @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
             @if let Some(reason) = &version.retreat { small { "Release " (version.number) " was rolled back automatically: " (reason) } }
         }
-        @if let Some(failure) = &job.failure { small { (advice(&failure.message, Some(view.id))) } }
+        @if let Some(failure) = &job.failure {
+            @let error = cause(&failure.output_tail);
+            small { @if error.0.is_empty() { (advice(&failure.message, Some(view.id))) } @else { (error) } }
+        }
     };
     TimelineEvent {
         at: job.created,
@@ -139,7 +143,7 @@ fn crashes(view: &ApplicationView) -> Vec<TimelineEvent> {
         crashed.map(|it| {
             let text = html! {
                 (one.name) "." (it.id) " crashed"
-                @if let Some(failure) = &it.failure { small { (sentence(&failure.message)) } }
+                @if let Some(failure) = &it.failure { small { (sentence(&failure.message)) (cause(&failure.output_tail)) } }
             };
             TimelineEvent::failure(it.since, text)
         })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{Path, Query};
 use axum::routing::post;
+use common::api::applications::RESTART;
 use common::api::settings::{
     CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView,
 };
@@ -88,10 +89,29 @@ async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult
                     }
                 }
             }
-            div .actions { button .main { "Apply" } span .hint { "All changes become one release. A secret stays unless you type another." } }
+            div .actions {
+                @if app.can_retry() { (retry_button()) button { "Only save" } } @else { button .main { "Apply" } }
+                span .hint { "All changes become one release. A secret stays unless you type another." }
+            }
         }
         details .below { summary { "From the project, its databases and the platform (" (others.len()) ")" } (table(&["Variable", "Value", "Source"], &others, "")) }
     }))
+}
+
+fn retry_button() -> Markup {
+    html! { button .main name="retry" value="yes" { "Save and try again" } }
+}
+
+/// The form for the variables that a failed release lacks.
+pub(super) fn missing_form(app: &ApplicationPage, names: &[String]) -> Markup {
+    html! {
+        p { "The application needs " @if names.len() == 1 { "this variable:" } @else { "these variables:" } }
+        form .fields method="post" action=(app.path("/variables")) {
+            @for name in names { (field(name, &format!("missing:{name}")).lines(1).required()) }
+            (field("Secret: only shown on request, and masked in logs", "secret").checkbox())
+            div .actions { @if app.can_retry() { (retry_button()) } @else { button .main { "Save" } span .hint { "Then deploy again." } } }
+        }
+    }
 }
 
 /// The end of the names of a setting's fields.
@@ -184,7 +204,7 @@ impl Edits {
         })
     }
 
-    /// The added and the pasted variables. A secret stays one, and an empty value does not replace it.
+    /// The added, missing and pasted variables. A secret stays one, and an empty value does not replace it.
     fn additions(&self, known: &[SettingView]) -> PageResult<Vec<SettingChange>> {
         let pasted = dotenv::parse(&self.text("text"))
             .map_err(invalid)?
@@ -193,6 +213,11 @@ impl Edits {
         let mut all: Vec<_> = pasted
             .map(|(name, value)| (name, None, value, "are_secrets"))
             .collect();
+        for key in self.0.keys() {
+            if let Some(name) = key.strip_prefix("missing:") {
+                all.push((parse(name)?, None, self.text(key), "secret"));
+            }
+        }
         let is_untouched =
             self.text("value").is_empty() && self.text("name") == self.text("suggested");
         if let Some(name) = non_empty(&self.text("name"))
@@ -241,6 +266,9 @@ async fn change(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult
         && let Some(started) = visitor.change(&CHANGE, (), &request).await?.job
     {
         return redirect_to_job(&started);
+    }
+    if edits.0.contains_key("retry") && app.can_retry() {
+        return redirect_to_job(&visitor.change(&RESTART, id, &()).await?);
     }
     redirect(app.path("/variables"))
 }
