@@ -1,10 +1,12 @@
 //! The replicated state: what every pacemaker agrees on.
 //!
-//! It contains the records of all subjects, what follows from them ([`State::routes`], [`State::assignment`]), and the
-//! rules that always hold ([`invariants`]). Only [`State::apply`] changes it. All maps are ordered, so that two
-//! replicas that applied the same log are identical byte for byte.
+//! It contains the records of all subjects, and what follows from them ([`State::routes`], [`State::assignment`]). Only
+//! [`State::apply`] changes it. All maps are ordered, so that two replicas that applied the same log are identical byte
+//! for byte. The rules that always hold are in `tests/invariants/`.
 
-pub mod invariants;
+#[cfg(debug_assertions)]
+#[path = "../tests/invariants/state.rs"]
+mod invariants;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -45,12 +45,6 @@ impl State {
         self.cron_index.runners.keys().copied()
     }
 
-    /// The number of running requests of crons in the whole cluster.
-    #[must_use]
-    pub fn active_cron_runs(&self) -> usize {
-        self.cron_index.deadlines.len()
-    }
-
     /// A run as the API shows it.
     #[must_use]
     pub fn cron_run_view(&self, run: RunId) -> Option<CronRunView> {

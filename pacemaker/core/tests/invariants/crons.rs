@@ -15,6 +15,12 @@ use crate::records::crons::{CronIndex, CronRecord, CronRun, RunPhase};
 use crate::state::State;
 
 impl State {
+    /// The number of running requests of crons in the whole cluster.
+    #[must_use]
+    pub fn active_cron_runs(&self) -> usize {
+        self.cron_index.deadlines.len()
+    }
+
     /// Describes every violated invariant of crons.
     pub(crate) fn all_cron_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
