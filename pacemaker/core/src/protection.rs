@@ -179,10 +179,7 @@ impl State {
     /// The protected application that this one is, or whose managed server it is.
     #[must_use]
     pub fn protected_owner(&self, id: ApplicationId) -> Option<ApplicationId> {
-        let served = self.applications.get(&id)?.serves.as_ref();
-        let owner = self
-            .applications
-            .get(&served.map_or(id, |service| service.application))?;
+        let owner = self.applications.get(&self.owner_or_self(id))?;
         owner.protection.is_some().then_some(owner.id)
     }
 

@@ -39,7 +39,7 @@ use crate::records::notifications::Notifications;
 use crate::records::outcome::Outcome;
 use crate::records::procedures::Procedure;
 use crate::records::protection::Approvals;
-use crate::records::services::Offers;
+use crate::records::services::{Offers, ServiceReference};
 use crate::records::settings::{Registry, Sealed};
 use crate::records::usage::UsageLedger;
 use crate::records::users::{AccessToken, Change, Users};
@@ -281,6 +281,12 @@ impl State {
         Some(&self.nodes.get(&node)?.node)
     }
 
+    /// The name of a node; empty if it does not exist.
+    pub(crate) fn node_name(&self, node: NodeId) -> String {
+        self.node(node)
+            .map_or_else(String::new, |node| node.description.name.clone())
+    }
+
     /// True for a node that has joined and was not removed, so its certificate is valid.
     #[must_use]
     pub fn is_node(&self, node: NodeId) -> bool {
@@ -411,11 +417,9 @@ impl State {
 
     /// Routers that must acknowledge a table before a change continues.
     pub(crate) fn live_routers(&self) -> impl Iterator<Item = &NodeRecord> {
-        self.nodes.values().filter(|node| {
-            node.has_role(Role::Router)
-                && !node.silent.contains(&Role::Router)
-                && node.node.state != NodeState::Stopped
-        })
+        self.nodes
+            .values()
+            .filter(|node| node.is_reporting(Role::Router) && node.node.state != NodeState::Stopped)
     }
 
     pub(crate) fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
@@ -454,6 +458,16 @@ impl State {
     pub fn versions_of(&self, id: ApplicationId) -> impl DoubleEndedIterator<Item = &Version> {
         let found = self.applications.get(&id).into_iter();
         found.flat_map(|application| application.versions.values())
+    }
+
+    /// The service whose managed server this application is.
+    pub(crate) fn served_by(&self, id: ApplicationId) -> Option<&ServiceReference> {
+        self.applications.get(&id)?.serves.as_ref()
+    }
+
+    /// The owner of a managed server. Any other application stands for itself.
+    pub(crate) fn owner_or_self(&self, id: ApplicationId) -> ApplicationId {
+        self.served_by(id).map_or(id, |served| served.application)
     }
 
     /// The versions of all applications.

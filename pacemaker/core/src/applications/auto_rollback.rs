@@ -54,11 +54,7 @@ impl State {
             })
         };
         self.supports(Feature::RestrictedRollbacks)
-            && earlier
-                .spec
-                .instance_types
-                .iter()
-                .any(|one| one.is_public() && is_closed(one))
+            && earlier.types().any(|one| one.is_public() && is_closed(one))
     }
 
     /// True if no instance of a version was restarted recently.

@@ -106,8 +106,7 @@ impl State {
 
     /// The row of an application. A managed server has that of the application that uses it.
     fn empty_row(&self, id: ApplicationId) -> Option<(ApplicationId, ApplicationDisk)> {
-        let served = self.applications.get(&id)?.serves.as_ref();
-        let id = served.map_or(id, |served| served.application);
+        let id = self.owner_or_self(id);
         let (name, workspace) = self.application_name(id)?;
         let row = ApplicationDisk {
             workspace: workspace.clone(),

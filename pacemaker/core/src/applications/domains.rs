@@ -231,8 +231,7 @@ fn serving_type(
     name: &HostPattern,
     wanted: Option<&InstanceTypeName>,
 ) -> Result<InstanceTypeName, Rejection> {
-    let newest = application.versions.values().next_back();
-    let version = application.current_version().or(newest);
+    let version = application.current_or_newest();
     let routed = version.map(routed).unwrap_or_default();
     let types = version.map(|version| &version.spec.instance_types);
     let mut types = types.into_iter().flatten();

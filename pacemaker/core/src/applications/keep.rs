@@ -277,7 +277,7 @@ impl State {
         guessed: &BTreeSet<String>,
         reports: &NodeReports,
     ) -> Option<KeepPaths> {
-        let version = self.applications.get(&id)?.current_version()?;
+        let version = self.current_version_of(id)?;
         let (mut found, mut instead_of, mut node) = (BTreeSet::new(), Vec::new(), None);
         for instance in self.instances_of(version) {
             if let Some(usage) = reports.usage_of(instance.id, instance.node) {
@@ -325,13 +325,7 @@ impl State {
     /// The cost of the newest release's kept paths, with the command that changes it.
     #[must_use]
     pub fn cost_of_keeping(&self, id: ApplicationId) -> Option<String> {
-        let spec = &self
-            .applications
-            .get(&id)?
-            .versions
-            .values()
-            .next_back()?
-            .spec;
+        let spec = &self.versions_of(id).next_back()?.spec;
         let typed = self.typed(id);
         let offer = if !self.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
             String::new()

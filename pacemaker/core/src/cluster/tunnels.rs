@@ -170,10 +170,7 @@ impl State {
 
     /// The command that restarts an application, or the owner of a managed server.
     fn restart_command(&self, id: ApplicationId) -> Option<String> {
-        let served = self.applications.get(&id)?.serves.as_ref();
-        let owner = self
-            .applications
-            .get(&served.map_or(id, |service| service.application))?;
+        let owner = self.applications.get(&self.owner_or_self(id))?;
         let workspace = &self.workspaces.get(&owner.workspace)?.stub;
         Some(format!(
             "`pm restart {} --workspace {workspace}`",

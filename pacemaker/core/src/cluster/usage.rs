@@ -97,11 +97,7 @@ impl State {
     fn month_with(&self, month: &str, amounts: &Amounts) -> BTreeMap<ApplicationId, UsageRecord> {
         let mut records = self.usage.months.get(month).cloned().unwrap_or_default();
         for (id, amount) in amounts {
-            let served = self
-                .applications
-                .get(id)
-                .and_then(|one| one.serves.as_ref());
-            let id = served.map_or(*id, |served| served.application);
+            let id = self.owner_or_self(*id);
             if let Some((application, (name, stub))) =
                 self.applications.get(&id).zip(self.application_name(id))
             {

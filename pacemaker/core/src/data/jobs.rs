@@ -58,9 +58,8 @@ impl State {
             .iter()
             .filter(|(_, one)| one.service == *service);
         matching.map(|(id, _)| *id).rfind(|id| {
-            self.jobs
-                .get(id)
-                .is_some_and(|record| record.job.application == application)
+            self.job(*id)
+                .is_some_and(|job| job.application == application)
         })
     }
 
@@ -114,10 +113,7 @@ impl State {
 
     /// True while the application starts on the files of a job, which no other order has followed yet.
     fn awaits_start(&self, id: JobId, job: &DataJob) -> bool {
-        let is_backup = self
-            .jobs
-            .get(&id)
-            .is_some_and(|record| record.job.kind == JobKind::Backup);
+        let is_backup = self.job(id).is_some_and(|job| job.kind == JobKind::Backup);
         !is_backup
             && self
                 .applications

@@ -86,7 +86,7 @@ impl ReleaseChange<'_> {
             .into_iter()
             .map(|text| Effect::note(text, None))
             .collect();
-        if next.spec.instance_types.iter().any(|one| {
+        if next.types().any(|one| {
             one.exclusive
                 && one.is_public()
                 && !untouched.contains(&one.name)

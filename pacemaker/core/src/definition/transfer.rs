@@ -123,18 +123,9 @@ impl State {
         service: &ServiceName,
         reason: BackupReason,
     ) -> Option<u64> {
-        let kept = self
-            .applications
-            .get(&id)?
-            .backups
-            .get(service)?
-            .kept
-            .iter();
-        Some(
-            kept.filter(|one| one.occasion == Some(reason))
-                .max_by_key(|one| one.at)?
-                .number,
-        )
+        let kept = self.backups_of(id, service)?.kept.iter();
+        let matching = kept.filter(|backup| backup.occasion == Some(reason));
+        Some(matching.max_by_key(|backup| backup.at)?.number)
     }
 }
 

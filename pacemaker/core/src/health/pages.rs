@@ -137,9 +137,7 @@ impl State {
             _ => return None,
         };
         let types = next
-            .spec
-            .instance_types
-            .iter()
+            .types()
             .filter(|one| has_pages(one) && !next.untouched.contains(&one.name));
         let pairs = types.filter_map(|spec| {
             let new = self.source_in(next, &spec.name);

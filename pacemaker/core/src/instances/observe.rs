@@ -36,7 +36,7 @@ pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTree
         let node = state
             .nodes
             .get(&id)
-            .filter(|node| node.has_role(Role::Heart) && !node.silent.contains(&Role::Heart));
+            .filter(|node| node.is_reporting(Role::Heart));
         let (Some(node), Some(report)) = (node, reports.hearts.get(&id)) else {
             news.remove(&id);
             continue;

@@ -99,7 +99,7 @@ pub(crate) fn is_silent(state: &State, instance: &Instance) -> bool {
     state
         .nodes
         .get(&instance.node)
-        .is_none_or(|node| !node.has_role(Role::Heart) || node.silent.contains(&Role::Heart))
+        .is_none_or(|node| !node.is_reporting(Role::Heart))
 }
 
 impl State {

@@ -274,11 +274,7 @@ impl Transition<'_> {
         failure: &Failure,
     ) -> Result<(), Rejection> {
         self.check_building(id, Some(node))?;
-        let name = self
-            .state
-            .nodes
-            .get(&node)
-            .map_or_else(String::new, |node| node.node.description.name.clone());
+        let name = self.state.node_name(node);
         let (step, subject) = match self.step_of(id) {
             Some(StepName::Release) => (StepName::Release, "the release commands"),
             Some(StepName::Run) => (StepName::Run, "the command"),

@@ -37,20 +37,13 @@ impl Transition<'_> {
         };
         let unknown = Failure::new(FailureCode::Exited, "its heart does not say why");
         let failure = failure.unwrap_or(&unknown);
-        let node = self
-            .state
-            .nodes
-            .get(&instance.node)
-            .map_or_else(String::new, |node| node.node.description.name.clone());
+        let node = self.state.node_name(instance.node);
         let message = format!(
             "instance {} of type `{}` on node {} ({node}) failed: {}",
             instance.id, instance.instance_type, instance.node, failure.message
         );
         let step = self
-            .state
-            .jobs
-            .get(&job)
-            .and_then(|record| record.step())
+            .step_of(job)
             .map_or(StepName::Start, |step| failed_step(failure.code, step));
         self.pass_steps_before(job, step);
         let failure = job_failure(step, failure, &message, Some(instance.id));

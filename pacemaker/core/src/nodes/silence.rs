@@ -152,7 +152,7 @@ impl Transition<'_> {
         let Some(node) = self.state.nodes.get(&id) else {
             return Err(stale(format!("there is no node {id}")));
         };
-        if !node.has_role(role) || node.silent.contains(&role) {
+        if !node.is_reporting(role) {
             return Err(stale(format!("node {id} is already marked as silent")));
         }
         if role == Role::Heart {

@@ -128,11 +128,7 @@ impl State {
     /// The monitor to call now. A cluster without a router or a heart serves no visitor, so it stays silent.
     #[must_use]
     pub fn due_heartbeat(&self) -> Option<&Heartbeat> {
-        let has = |role| {
-            self.nodes
-                .values()
-                .any(|node| node.has_role(role) && !node.silent.contains(&role))
-        };
+        let has = |role| self.nodes.values().any(|node| node.is_reporting(role));
         self.notifications
             .heartbeat
             .as_ref()

@@ -374,14 +374,9 @@ fn is_routed(instance: &Instance) -> bool {
 
 /// Nodes that could run a replacement for an instance.
 fn fallbacks<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = NodeId> + 'a {
-    let spec = state
-        .applications
-        .get(&instance.application)
-        .and_then(|application| application.versions.get(&instance.version))
-        .and_then(|version| version.instance_type(&instance.instance_type))
-        .filter(|spec| !spec.exclusive);
+    let spec = state.type_of(instance).filter(|(_, spec)| !spec.exclusive);
     spec.into_iter()
-        .flat_map(|spec| state.feasible_nodes(spec))
+        .flat_map(|(_, spec)| state.feasible_nodes(spec))
         .map(|node| node.node.id)
         .filter(|node| *node != instance.node)
 }

@@ -70,6 +70,11 @@ impl NodeRecord {
         self.node.description.roles.contains(&role)
     }
 
+    /// True if the node has this role, and the role is not silent.
+    pub(crate) fn is_reporting(&self, role: Role) -> bool {
+        self.has_role(role) && !self.silent.contains(&role)
+    }
+
     /// True if the node may get new instances.
     #[must_use]
     pub fn takes_instances(&self) -> bool {
@@ -78,8 +83,7 @@ impl NodeRecord {
 
     /// True if one-off commands can run here. A node that is being drained may be the only one with their data.
     pub(crate) fn takes_commands(&self) -> bool {
-        self.has_role(Role::Heart)
-            && !self.silent.contains(&Role::Heart)
+        self.is_reporting(Role::Heart)
             && self.node.state != NodeState::Stopped
             && !self.node.description.builds.is_reserved
     }
@@ -93,10 +97,7 @@ impl NodeRecord {
     /// True if the node has a live heart, and is not being drained.
     #[must_use]
     pub fn takes_work(&self) -> bool {
-        self.has_role(Role::Heart)
-            && !self.silent.contains(&Role::Heart)
-            && !self.is_draining
-            && self.node.state != NodeState::Stopped
+        self.is_reporting(Role::Heart) && !self.is_draining && self.node.state != NodeState::Stopped
     }
 }
 

@@ -126,7 +126,7 @@ impl Version {
     /// True if no process gets a setting, because each has only the variables under its `environment`.
     #[must_use]
     pub fn ignores_setting(&self, name: &VariableName) -> bool {
-        self.spec.instance_types.iter().all(|spec| {
+        self.types().all(|spec| {
             self.used_names(spec)
                 .is_some_and(|names| !names.contains(name.as_str()))
         })

@@ -82,7 +82,7 @@ impl State {
         next: &Version,
     ) -> Vec<(InstanceId, NodeId)> {
         let untouched = self.untouched_types(current, next);
-        let mut names = Vec::from_iter(current.spec.instance_types.iter().map(|spec| &spec.name));
+        let mut names = Vec::from_iter(current.types().map(|spec| &spec.name));
         names.retain(|name| current.quantity(name) <= 1 && !untouched.contains(*name));
         names.sort_by_key(|name| name.as_str() != "web");
         let last = names.into_iter().filter_map(|name| {

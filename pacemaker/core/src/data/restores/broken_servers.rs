@@ -134,11 +134,7 @@ impl Transition<'_> {
 
     /// Does the same when a server's own order ends, if the restore that needed it was canceled in the meantime.
     pub(crate) fn end_emptying(&mut self, server: ApplicationId, swap: &BackupOrder) {
-        let served = self
-            .state
-            .applications
-            .get(&server)
-            .and_then(|server| server.serves.as_ref());
+        let served = self.state.served_by(server);
         // Files that a user restores have a number.
         if swap.source().is_some_and(|files| files.number == 0)
             && let Some(ServiceReference {
