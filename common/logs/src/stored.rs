@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use common::api::logs::LogOwner;
-use common::application::LogRetention;
 use common::id::{ApplicationId, InstanceId};
 use common::time::{Span, Timestamp};
 
@@ -51,11 +50,7 @@ impl StoredLog {
         let unknown = LogOwner {
             application: ApplicationId(number(directory.parent()?)?),
             instance: InstanceId(number(&directory)?),
-            instance_type: None,
-            version: None,
-            retention: LogRetention::default(),
-            is_settled: false,
-            node: None,
+            ..LogOwner::default()
         };
         Some(Self {
             owner: read_owner(&directory).unwrap_or(unknown),

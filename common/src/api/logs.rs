@@ -200,7 +200,7 @@ pub struct LogList {
 }
 
 /// The instance that a log belongs to. This is stored next to the log, because it outlives the instance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogOwner {
     /// The application.
     pub application: ApplicationId,

@@ -213,7 +213,7 @@ impl fmt::Display for ReturnPoint {
 }
 
 /// A request that needs an approver.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApprovalView {
     /// Its number.
     pub number: u64,

@@ -128,7 +128,7 @@ pub struct ConsoleOpened {
 }
 
 /// The owner of the token in the request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "WhoView")]
 pub struct WhoamiView {
     /// The name of the user or of the token.

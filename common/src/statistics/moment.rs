@@ -21,15 +21,21 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// The key for metrics with reduced detail.
+    /// An application as a whole.
     #[must_use]
-    pub fn within(self, series: SeriesGrouping) -> Self {
-        let total = Self {
-            application: self.application,
+    pub fn of(application: ApplicationId) -> Self {
+        Self {
+            application,
             instance_type: None,
             version: None,
             instance: None,
-        };
+        }
+    }
+
+    /// The key for metrics with reduced detail.
+    #[must_use]
+    pub fn within(self, series: SeriesGrouping) -> Self {
+        let total = Self::of(self.application);
         match series {
             SeriesGrouping::Application => total,
             SeriesGrouping::InstanceType => Self {

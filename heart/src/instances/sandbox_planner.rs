@@ -136,16 +136,7 @@ impl NodeProbe<'_> {
     /// Tests what this node can do; blocks. An error says why applications cannot be isolated, if the configuration
     /// requires it.
     pub(crate) fn planner(&self) -> Result<SandboxPlanner, String> {
-        let settings = self.config.sandboxes.clone();
-        let mut planner = SandboxPlanner {
-            directories: Directories::new(self.config.data_dir.clone()),
-            pm: self.config.shim_program.clone(),
-            files: assignment::Files::Shared,
-            groups: None,
-            has_quotas: false,
-            limitations: Vec::new(),
-            settings,
-        };
+        let mut planner = SandboxPlanner::idle(self.config);
         if planner.settings.isolation == config::Isolation::None {
             return Ok(planner);
         }
@@ -278,7 +269,6 @@ impl NodeProbe<'_> {
 
 impl SandboxPlanner {
     /// A planner for a node without sandboxes.
-    #[cfg(test)]
     pub(crate) fn idle(config: &Config) -> Self {
         Self {
             directories: Directories::new(config.data_dir.clone()),

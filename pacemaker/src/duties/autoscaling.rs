@@ -117,10 +117,8 @@ impl Autoscaling {
 /// The demand on a type, and the memory that one more instance needs.
 fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>) -> (Demand, u64) {
     let subject = Subject {
-        application: scaled.application,
         instance_type: Some(scaled.name.clone()),
-        version: None,
-        instance: None,
+        ..Subject::of(scaled.application)
     };
     let seconds = WINDOW.duration().as_secs();
     let point = point(&sum_instances(&subject, measured), seconds);

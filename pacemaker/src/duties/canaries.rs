@@ -81,10 +81,8 @@ impl Canaries {
         let measured = self.statistics.query(subjects, nodes).await;
         let [new, current] = [canary.version, canary.baseline].map(|version| {
             let subject = Subject {
-                application,
-                instance_type: None,
                 version: Some(version),
-                instance: None,
+                ..Subject::of(application)
             };
             let mut sum = PeriodMetrics::default();
             for (_, amount) in measured.applications.get(&subject).into_iter().flatten() {

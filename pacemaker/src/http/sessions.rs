@@ -326,9 +326,7 @@ async fn whoami(api: Arc<Api>, call: Call) -> ApiResult<WhoamiView> {
         let node = call.caller.author().map(|author| author.name);
         return Ok(WhoamiView {
             name: node.unwrap_or_else(|| "a node".to_owned()),
-            is_person: false,
-            roles: Vec::new(),
-            expires: None,
+            ..WhoamiView::default()
         });
     };
     let holder = &user.holder;

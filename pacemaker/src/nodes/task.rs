@@ -191,15 +191,7 @@ impl OneOffs {
         let (node, mut assigned) = prepared?;
         tried.push(node);
         assigned.startup.clear();
-        let begin = start_frame(&HeartRun {
-            assigned,
-            command: arguments,
-            terminal: None,
-            keeps_output: true,
-            beside: None,
-            job: None,
-            is_delegated: true,
-        })?;
+        let begin = start_frame(&delegated_run(assigned, arguments))?;
         let cancel = CancellationToken::new();
         let cancel_guard = cancel.clone().drop_guard();
         let chunks = input.map(|piece| Ok(frame(FrameKind::Input, &piece?)));
@@ -222,15 +214,20 @@ impl OneOffs {
             assigned.secrets.insert(name.clone());
             assigned.env.insert(name, value.reveal().to_owned());
         }
-        HeartRun {
-            assigned,
-            command: task.arguments.clone(),
-            terminal: None,
-            keeps_output: true,
-            beside: None,
-            job: None,
-            is_delegated: true,
-        }
+        delegated_run(assigned, task.arguments.clone())
+    }
+}
+
+/// A run of `pm` itself with these arguments.
+fn delegated_run(assigned: AssignedInstance, arguments: Vec<String>) -> HeartRun {
+    HeartRun {
+        assigned,
+        command: arguments,
+        terminal: None,
+        keeps_output: true,
+        beside: None,
+        job: None,
+        is_delegated: true,
     }
 }
 

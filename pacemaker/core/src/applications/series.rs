@@ -19,13 +19,7 @@ impl State {
         let is_selected = |id| application.is_none_or(|only| only == id);
         if series == SeriesGrouping::Application {
             let all = self.applications.keys().copied();
-            let app_subject = |application| Subject {
-                application,
-                instance_type: None,
-                version: None,
-                instance: None,
-            };
-            return all.filter(|id| is_selected(*id)).map(app_subject).collect();
+            return all.filter(|id| is_selected(*id)).map(Subject::of).collect();
         }
         let instances = self.instances.values();
         let instances = instances.filter(|instance| is_selected(instance.application));

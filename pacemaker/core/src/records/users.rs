@@ -61,7 +61,7 @@ pub struct Users {
 }
 
 /// A user.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// The user's own roles, without those of groups.
     pub grants: Vec<Grant>,

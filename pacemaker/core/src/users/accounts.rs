@@ -270,15 +270,9 @@ impl User {
     /// A user without any role yet.
     pub(super) fn new(created: Timestamp, by: Option<String>) -> Self {
         Self {
-            grants: Vec::new(),
-            groups: BTreeSet::new(),
-            invitation: None,
-            password: None,
-            second_factor: None,
-            subject: None,
             created,
             by,
-            last_login: None,
+            ..Self::default()
         }
     }
 }

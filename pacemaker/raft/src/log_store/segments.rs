@@ -288,10 +288,7 @@ fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
         remaining.push(spare);
     }
     for remaining in remaining {
-        match fs::remove_file(remaining) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        host::remove_file_if_present(&remaining)?;
     }
     sync_directory(path)?;
     path.parent().map_or(Ok(()), sync_directory)?;

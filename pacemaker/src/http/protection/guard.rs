@@ -12,7 +12,6 @@ use common::api::{IDEMPOTENCY_KEY, ProblemCode};
 use common::digest::Digest;
 use common::id::ApplicationId;
 use common::protocol::Feature;
-use common::time::Timestamp;
 use http::HeaderValue;
 use http::header::LOCATION;
 use pacemaker_core::State;
@@ -295,7 +294,6 @@ impl Guard {
             .read(|state| state.console_url(self.api.routers))
             .unwrap_or_default();
         ApprovalView {
-            number: 0,
             url: format!("{}/approvals/", console.trim_end_matches('/')),
             by: caller
                 .author()
@@ -305,9 +303,7 @@ impl Guard {
             reason,
             details: request.details(),
             comparison,
-            created: Timestamp::default(),
-            expires: Timestamp::default(),
-            approved_by: None,
+            ..ApprovalView::default()
         }
     }
 
