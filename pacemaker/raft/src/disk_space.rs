@@ -2,13 +2,14 @@
 //! refused while there is still room for those in progress, and for those that free space.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use common::assignment::DISK_RESERVE_BYTES;
 use host::free_bytes;
 use pacemaker_core::command::{Command, Once};
+use parking_lot::Mutex;
 
 /// Room to keep for commands in progress: the largest entries, a snapshot, and the log's own growth, which comes in
 /// steps.
@@ -52,10 +53,7 @@ impl DiskSpace {
     }
 
     fn free(&self) -> u64 {
-        let mut cached = self
-            .cached
-            .lock()
-            .expect("nothing panics while holding this lock");
+        let mut cached = self.cached.lock();
         if let Some((at, free)) = *cached
             && at.elapsed() < CHECK_INTERVAL
         {

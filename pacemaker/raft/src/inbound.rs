@@ -1,7 +1,7 @@
 //! Answers the requests of peers to this pacemaker's Raft.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
@@ -9,6 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{ReadPolicy, Snapshot};
 use pacemaker_core::command::Command;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::peer::{
@@ -177,20 +178,14 @@ async fn run(
         let submitted = Arc::clone(&submitted);
         async move {
             let (number, request) = receiver.recv().await?;
-            submitted
-                .lock()
-                .expect("nothing panics while holding this lock")
-                .push_back(number);
+            submitted.lock().push_back(number);
             Some((request, receiver))
         }
     });
     let results = proposer.raft.stream_append(requests);
     futures_util::pin_mut!(results);
     while let Some(result) = results.next().await {
-        let number = numbers
-            .lock()
-            .expect("nothing panics while holding this lock")
-            .pop_front();
+        let number = numbers.lock().pop_front();
         let Some(number) = number else { return };
         let answer = match result {
             Ok(result) => wire::append_answer(&result),

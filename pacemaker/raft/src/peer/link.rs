@@ -5,12 +5,13 @@ mod dialer;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::protocol::ProtocolVersion;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -118,9 +119,7 @@ struct PendingRequests {
 
 impl Connection {
     fn pending(&self) -> MutexGuard<'_, PendingRequests> {
-        self.pending
-            .lock()
-            .expect("nothing panics while holding this lock")
+        self.pending.lock()
     }
 }
 

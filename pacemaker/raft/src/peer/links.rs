@@ -1,8 +1,9 @@
 //! The links to all peers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use super::connect::Credentials;
@@ -108,10 +109,7 @@ impl Peers {
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
-        self.shared
-            .links
-            .lock()
-            .expect("nothing panics while holding this lock")
+        self.shared.links.lock()
     }
 }
 

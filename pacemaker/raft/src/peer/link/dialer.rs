@@ -1,13 +1,14 @@
 //! The task that keeps a link connected: it connects, serves the connection until it ends, and starts again.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::protocol::ProtocolVersion;
 use host::{Backoff, error_chain};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
