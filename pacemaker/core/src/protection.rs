@@ -107,10 +107,8 @@ impl LogCommand for SetApprovers {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let names: Vec<&str> = self.approvers.iter().map(UserName::as_str).collect();
-        Some(AuditMessage::access(format!(
-            "made {} the approvers",
-            names.join(", ")
-        )))
+        let text = format!("made {} the approvers", names.join(", "));
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -33,10 +33,8 @@ impl LogCommand for SetRegistry {
             "removed"
         };
         let scope = state.workspace_scope(&self.workspace)?;
-        Some(AuditMessage::new(
-            scope,
-            format!("{verb} the registry {}", self.host),
-        ))
+        let text = format!("{verb} the registry {}", self.host);
+        Some(AuditMessage::new(scope, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

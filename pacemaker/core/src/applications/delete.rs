@@ -38,10 +38,8 @@ impl LogCommand for DeleteApplication {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let before = state.describe_current(self.application);
-        Some(AuditMessage::application(
-            self.application,
-            format!("deleted{before}"),
-        ))
+        let text = format!("deleted{before}");
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Only deletions by users begin with backups. The leader deletes previews, whose data is not worth one.

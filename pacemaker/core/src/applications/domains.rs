@@ -47,10 +47,8 @@ impl LogCommand for AddDomain {
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("added the domain `{}`", self.name),
-        ))
+        let text = format!("added the domain `{}`", self.name);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -84,10 +82,8 @@ impl LogCommand for RemoveDomain {
     const NEEDS: Option<Feature> = Some(Feature::Domains);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("removed the domain `{}`", self.name),
-        ))
+        let text = format!("removed the domain `{}`", self.name);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -34,10 +34,8 @@ impl LogCommand for StartEmpty {
     const NEEDS: Option<Feature> = Some(Feature::LostData);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("gave up the lost data of `{}`", self.service),
-        ))
+        let text = format!("gave up the lost data of `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -221,10 +221,8 @@ impl LogCommand for WantFetch {
     const NEEDS: Option<Feature> = Some(Feature::Repositories);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            "fetched its repository",
-        ))
+        let text = "fetched its repository";
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

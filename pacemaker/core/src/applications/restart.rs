@@ -34,10 +34,8 @@ impl LogCommand for Restart {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let before = state.describe_current(self.application);
-        Some(AuditMessage::application(
-            self.application,
-            format!("restarted{before}"),
-        ))
+        let text = format!("restarted{before}");
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Repeats the current version at its present scale, and makes the repetition current.

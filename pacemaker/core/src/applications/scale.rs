@@ -51,10 +51,8 @@ impl LogCommand for Scale {
             format!("`{name}` from {before} to {wanted}")
         });
         let changes: Vec<String> = changes.collect();
-        Some(AuditMessage::application(
-            self.application,
-            format!("scaled {}", changes.join(", ")),
-        ))
+        let text = format!("scaled {}", changes.join(", "));
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -43,10 +43,8 @@ impl LogCommand for Rollback {
             return stop.audit(state);
         }
         let before = state.describe_current(self.application);
-        Some(AuditMessage::application(
-            self.application,
-            format!("rolled back{before}"),
-        ))
+        let text = format!("rolled back{before}");
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -87,10 +85,8 @@ impl LogCommand for StartVersion {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.0.application,
-            format!("started release {}", self.0.version),
-        ))
+        let text = format!("started release {}", self.0.version);
+        Some(AuditMessage::application(self.0.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -124,10 +120,8 @@ impl LogCommand for StopVersion {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.0.application,
-            format!("stopped release {}", self.0.version),
-        ))
+        let text = format!("stopped release {}", self.0.version);
+        Some(AuditMessage::application(self.0.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -154,10 +148,8 @@ impl LogCommand for PromoteVersion {
             version,
         } = self.0;
         let before = state.describe_current(application);
-        Some(AuditMessage::application(
-            application,
-            format!("made release {version} current{before}"),
-        ))
+        let text = format!("made release {version} current{before}");
+        Some(AuditMessage::application(application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -173,10 +165,8 @@ impl LogCommand for DeregisterVersion {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.0.application,
-            format!("deregistered release {}", self.0.version),
-        ))
+        let text = format!("deregistered release {}", self.0.version);
+        Some(AuditMessage::application(self.0.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

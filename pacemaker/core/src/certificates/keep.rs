@@ -69,10 +69,8 @@ impl LogCommand for KeepCertificate {
         // Certificates from the authority are renewed automatically, and have no author.
         let names = self.certificate.names.iter();
         let names: Vec<&str> = names.map(String::as_str).collect();
-        Some(AuditMessage::cluster(format!(
-            "added a certificate for {}",
-            names.join(", ")
-        )))
+        let text = format!("added a certificate for {}", names.join(", "));
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -118,10 +116,8 @@ impl LogCommand for RemoveCertificate {
     const NEEDS: Option<Feature> = Some(Feature::Certificates);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "removed the certificate of `{}`",
-            self.name
-        )))
+        let text = format!("removed the certificate of `{}`", self.name);
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -57,9 +57,10 @@ impl LogCommand for ChangeWorkspace {
             .chain(variables)
             .chain(policy.as_ref().map(|_| "the policy".to_owned()))
             .collect();
+        let text = format!("changed {}", all.join(", "));
         Some(AuditMessage::new(
             state.workspace_scope(&self.workspace)?,
-            format!("changed {}", all.join(", ")),
+            text,
         ))
     }
 

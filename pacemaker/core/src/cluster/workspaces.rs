@@ -30,10 +30,8 @@ impl LogCommand for CreateWorkspace {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "created the workspace `{}`",
-            self.stub
-        )))
+        let text = format!("created the workspace `{}`", self.stub);
+        Some(AuditMessage::cluster(text))
     }
 
     /// Returns the existing workspace if an identical one exists.
@@ -72,10 +70,8 @@ impl LogCommand for DeleteWorkspace {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "deleted the workspace `{}`",
-            self.workspace
-        )))
+        let text = format!("deleted the workspace `{}`", self.workspace);
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

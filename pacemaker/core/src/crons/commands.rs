@@ -30,10 +30,8 @@ impl LogCommand for StartCronRun {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("ran the cron `{}`", self.cron.name),
-        ))
+        let text = format!("ran the cron `{}`", self.cron.name);
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Adds a run that the leader claims immediately. This works for suspended crons too.
@@ -97,10 +95,8 @@ impl LogCommand for SuspendCron {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("suspended the cron `{}`", self.cron.name),
-        ))
+        let text = format!("suspended the cron `{}`", self.cron.name);
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Failed runs are not retried.
@@ -139,10 +135,8 @@ impl LogCommand for ResumeCron {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("resumed the cron `{}`", self.cron.name),
-        ))
+        let text = format!("resumed the cron `{}`", self.cron.name);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

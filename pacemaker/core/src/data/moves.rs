@@ -58,10 +58,8 @@ impl LogCommand for MoveFiles {
     const NEEDS: Option<Feature> = Some(Feature::Backups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("moved the service `{}` to node {}", self.service, self.node),
-        ))
+        let text = format!("moved the service `{}` to node {}", self.service, self.node);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

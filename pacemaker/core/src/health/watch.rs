@@ -34,10 +34,8 @@ impl LogCommand for FailRelease {
     const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("rolled back release {}", self.watch.version),
-        ))
+        let text = format!("rolled back release {}", self.watch.version);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -24,10 +24,8 @@ impl LogCommand for AbortJob {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = state.job_scope(self.job).unwrap_or(Scope::Cluster);
-        Some(AuditMessage::new(
-            scope,
-            format!("aborted job {}", self.job),
-        ))
+        let text = format!("aborted job {}", self.job);
+        Some(AuditMessage::new(scope, text))
     }
 
     /// Undoes the job too, unless its version is already current.

@@ -54,10 +54,8 @@ impl LogCommand for StartRun {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let program = truncate(&self.program, NAME_MAX_CHARACTERS);
-        Some(AuditMessage::application(
-            self.target.application,
-            format!("ran `{program}`"),
-        ))
+        let text = format!("ran `{program}`");
+        Some(AuditMessage::application(self.target.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

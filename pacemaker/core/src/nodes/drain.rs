@@ -28,10 +28,8 @@ impl LogCommand for DrainNode {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "drained {}",
-            state.describe_node(self.node)
-        )))
+        let text = format!("drained {}", state.describe_node(self.node));
+        Some(AuditMessage::cluster(text))
     }
 
     /// Draining a drained node changes nothing.
@@ -51,10 +49,8 @@ impl LogCommand for UndrainNode {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "undrained {}",
-            state.describe_node(self.node)
-        )))
+        let text = format!("undrained {}", state.describe_node(self.node));
+        Some(AuditMessage::cluster(text))
     }
 
     /// Repeating it changes nothing.

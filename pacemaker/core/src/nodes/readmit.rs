@@ -24,10 +24,8 @@ impl LogCommand for ReadmitNode {
     const NEEDS: Option<Feature> = Some(Feature::LostData);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "readmitted {}",
-            state.describe_node(self.node)
-        )))
+        let text = format!("readmitted {}", state.describe_node(self.node));
+        Some(AuditMessage::cluster(text))
     }
 
     /// Repeating it changes nothing.

@@ -25,9 +25,8 @@ impl LogCommand for DrainForShutdown {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let node = state.describe_node(self.node);
-        Some(AuditMessage::cluster(format!(
-            "drained {node} for a shutdown of its machine"
-        )))
+        let text = format!("drained {node} for a shutdown of its machine");
+        Some(AuditMessage::cluster(text))
     }
 
     /// A drain that an administrator ordered stays as it is, and outlasts the reboot.

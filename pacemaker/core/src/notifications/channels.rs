@@ -90,10 +90,8 @@ impl LogCommand for SetMailServer {
     const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(format!(
-            "set the mail server to {}",
-            self.0.url
-        )))
+        let text = format!("set the mail server to {}", self.0.url);
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

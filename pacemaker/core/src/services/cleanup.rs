@@ -108,10 +108,8 @@ impl LogCommand for DeleteService {
     const NEEDS: Option<Feature> = Some(Feature::Services);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("deleted the service `{}` and its data", self.service),
-        ))
+        let text = format!("deleted the service `{}` and its data", self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

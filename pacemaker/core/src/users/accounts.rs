@@ -48,10 +48,8 @@ impl LogCommand for InviteUser {
         let with_grant = self.grant.map_or_else(String::new, |grant| {
             format!(" with {}", state.describe_grants(&[grant]))
         });
-        Some(AuditMessage::access(format!(
-            "invited the user `{}`{with_grant}",
-            self.person
-        )))
+        let text = format!("invited the user `{}`{with_grant}", self.person);
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -93,10 +91,8 @@ impl LogCommand for RemoveUser {
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let user = state.people.persons.get(&self.person)?;
         let roles = state.describe_grants(&user.grants);
-        Some(AuditMessage::access(format!(
-            "removed the user `{}`, who had {roles}",
-            self.person
-        )))
+        let text = format!("removed the user `{}`, who had {roles}", self.person);
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -249,9 +245,8 @@ impl LogCommand for SetProvider {
         };
         let before = name(state.people.provider.as_ref());
         let after = name(self.provider.as_ref());
-        Some(AuditMessage::access(format!(
-            "changed the login provider from {before} to {after}"
-        )))
+        let text = format!("changed the login provider from {before} to {after}");
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -42,9 +42,8 @@ impl LogCommand for AddSshKey {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let (fingerprint, user) = (&self.fingerprint, &self.person);
-        Some(AuditMessage::access(format!(
-            "added the SSH key {fingerprint} to `{user}`"
-        )))
+        let text = format!("added the SSH key {fingerprint} to `{user}`");
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -97,9 +96,8 @@ impl LogCommand for RemoveSshKey {
         let mut keys = state.people.ssh_keys.values();
         let key = keys.find(|key| key.id == self.key)?;
         let (fingerprint, user) = (&key.fingerprint, &key.person);
-        Some(AuditMessage::access(format!(
-            "removed the SSH key {fingerprint} of `{user}`"
-        )))
+        let text = format!("removed the SSH key {fingerprint} of `{user}`");
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -161,9 +161,8 @@ impl LogCommand for RevokeToken {
             (token.name.as_str(), token.grant())
         });
         let roles = state.describe_grants(&[grant]);
-        Some(AuditMessage::access(format!(
-            "revoked the token `{name}`, which had {roles}"
-        )))
+        let text = format!("revoked the token `{name}`, which had {roles}");
+        Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -27,10 +27,8 @@ impl LogCommand for AdoptBackup {
     const NEEDS: Option<Feature> = Some(Feature::BucketObjects);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("added a backup from a bucket to `{}`", self.service),
-        ))
+        let text = format!("added a backup from a bucket to `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

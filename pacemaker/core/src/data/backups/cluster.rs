@@ -115,9 +115,8 @@ impl LogCommand for AcceptRisk {
         } else {
             "no longer accepts"
         };
-        Some(AuditMessage::cluster(format!(
-            "{verb} the risk of losing a machine"
-        )))
+        let text = format!("{verb} the risk of losing a machine");
+        Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -36,10 +36,8 @@ impl LogCommand for PlanBackups {
     const NEEDS: Option<Feature> = Some(Feature::Backups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("changed the backup schedule of `{}`", self.service),
-        ))
+        let text = format!("changed the backup schedule of `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

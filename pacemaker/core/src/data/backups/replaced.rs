@@ -33,10 +33,8 @@ impl LogCommand for DeleteBackup {
     const NEEDS: Option<Feature> = Some(Feature::ReplacedData);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            format!("deleted backup {} of `{}`", self.number, self.service),
-        ))
+        let text = format!("deleted backup {} of `{}`", self.number, self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

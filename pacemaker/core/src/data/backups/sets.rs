@@ -40,10 +40,8 @@ impl LogCommand for BackUpSet {
     const NEEDS: Option<Feature> = Some(Feature::DataJobs);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            "backed up all services",
-        ))
+        let text = "backed up all services";
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -96,10 +94,8 @@ impl LogCommand for RestoreSet {
     const NEEDS: Option<Feature> = Some(Feature::DataJobs);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            "restored a set of backups",
-        ))
+        let text = "restored a set of backups";
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -29,10 +29,8 @@ impl LogCommand for RecordTransfer {
         } else {
             "exported data from"
         };
-        Some(AuditMessage::application(
-            self.application,
-            format!("{action} `{}`", self.service),
-        ))
+        let text = format!("{action} `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     /// Only adds an entry to the audit log.

@@ -91,10 +91,8 @@ impl LogCommand for SetStandby {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let verb = if self.is_wanted { "added" } else { "removed" };
-        Some(AuditMessage::application(
-            self.application,
-            format!("{verb} the standby of `{}`", self.service),
-        ))
+        let text = format!("{verb} the standby of `{}`", self.service);
+        Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
