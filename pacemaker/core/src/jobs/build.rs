@@ -307,7 +307,7 @@ impl Transition<'_> {
         Ok(())
     }
 
-    fn step_of(&self, id: JobId) -> Option<StepName> {
+    pub(super) fn step_of(&self, id: JobId) -> Option<StepName> {
         self.state.jobs.get(&id)?.step()
     }
 
