@@ -99,7 +99,6 @@ pub struct PrepareSpec {
 }
 
 /// True for the name of a Debian package. `apt-get` would read other texts as options, files or removals.
-#[must_use]
 pub fn is_debian_package(name: &str) -> bool {
     (2..=128).contains(&name.len())
         && !name.starts_with(['-', '+', '.'])
@@ -133,7 +132,6 @@ pub struct ShellScript {
 
 impl ShellScript {
     /// A script of one command.
-    #[must_use]
     pub fn single(command: impl Into<String>) -> Self {
         Self {
             commands: vec![command.into()],
@@ -254,7 +252,6 @@ pub struct InstanceTypeSpec {
 
 impl InstanceTypeSpec {
     /// True if it has hostnames.
-    #[must_use]
     pub const fn is_public(&self) -> bool {
         !self.standalone && !self.sandbox.is_private && self.static_files.is_none()
     }
@@ -293,7 +290,6 @@ pub struct SandboxSpec {
 
 impl SandboxSpec {
     /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
@@ -362,7 +358,6 @@ pub struct TimeoutsSpec {
 
 impl TimeoutsSpec {
     /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
@@ -381,7 +376,6 @@ pub struct HttpsSpec {
 
 impl HttpsSpec {
     /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
@@ -422,7 +416,6 @@ pub struct Limits {
 
 impl Limits {
     /// True if nothing is limited. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -463,7 +456,6 @@ pub enum StopSignal {
 
 impl StopSignal {
     /// Reads a name, with or without `SIG`, or a number.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text.to_ascii_uppercase().trim_start_matches("SIG") {
             "TERM" | "15" => Some(Self::Term),
@@ -505,7 +497,6 @@ pub struct ServiceSpec {
 
 impl ServiceSpec {
     /// A service without any options.
-    #[must_use]
     pub fn new(name: ServiceName, plugin: PluginName) -> Self {
         Self {
             name,
@@ -519,13 +510,11 @@ impl ServiceSpec {
     }
 
     /// True if it has data that only the platform stores.
-    #[must_use]
     pub fn has_data(&self) -> bool {
         ![PARAMETERS, ATTACHED].contains(&self.plugin.as_str())
     }
 
     /// True for a directory service.
-    #[must_use]
     pub fn is_directory(&self) -> bool {
         self.plugin.as_str() == FILESYSTEM
     }

@@ -84,13 +84,11 @@ pub const TEMPORARY_COPY: u64 = 0;
 
 /// The directory in [`REPLACED_FILES`] for a copy of all directories: its files on the node that receives it, and its
 /// index on the one that sends it. Each standby has its own number.
-#[must_use]
 pub fn copy_directory(number: u64) -> String {
     format!("{DELETIONS}copy-{number}")
 }
 
 /// The name of a service's directory on its node. It never repeats the name of a deleted one.
-#[must_use]
 pub fn directory_name(service: &ServiceName, deletions: u32) -> String {
     match deletions {
         0 => service.to_string(),
@@ -99,7 +97,6 @@ pub fn directory_name(service: &ServiceName, deletions: u32) -> String {
 }
 
 /// The service that a directory with this name belongs to.
-#[must_use]
 pub fn service_of_directory(name: &str) -> &str {
     name.split_once(DELETIONS)
         .map_or(name, |(service, _)| service)
@@ -212,7 +209,6 @@ pub struct Subject {
 
 impl Subject {
     /// The value of `PM_METADATA` on a node with these tags (manifest.md, "What a process sees").
-    #[must_use]
     pub fn metadata(&self, node_tags: &BTreeMap<String, Value>) -> Value {
         serde_json::json!({
             "application": {
@@ -233,7 +229,6 @@ impl Subject {
 pub type ServiceCredentials = BTreeMap<String, Hidden<Value>>;
 
 /// The credentials of a service that consist of its parameters.
-#[must_use]
 pub fn service_credentials(services: &[ServiceSpec]) -> ServiceCredentials {
     let services = services.iter();
     services
@@ -245,7 +240,6 @@ pub fn service_credentials(services: &[ServiceSpec]) -> ServiceCredentials {
 }
 
 /// Adds a service's credentials under its name, with `provider`.
-#[must_use]
 pub fn with_provider(
     service: &ServiceSpec,
     mut credentials: serde_json::Map<String, Value>,
@@ -574,7 +568,6 @@ pub struct Load {
 impl Load {
     /// True if the disk has room for `count` instances of a package of this size, or if that is unknown. A package is
     /// unpacked next to its archive, and each instance needs a copy.
-    #[must_use]
     pub fn has_space_for(&self, package_bytes: u64, count: u64) -> bool {
         let has_reported = self.memory_total > 0;
         let needed = package_bytes.saturating_mul(2).saturating_mul(count);

@@ -20,7 +20,6 @@ const PREFIXES: [&str; 12] = [
 
 impl VersionSpec {
     /// True if the build names a variable, if tools are known to read it, or if nothing but the build can.
-    #[must_use]
     pub fn build_reads(&self, variable: &str) -> bool {
         let Some(prepare) = &self.prepare else {
             return false;

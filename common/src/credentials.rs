@@ -101,7 +101,6 @@ pub fn default_variables(plugin: &str) -> impl Iterator<Item = &'static str> {
 }
 
 /// The value of a variable that is made from credentials; none for other variables.
-#[must_use]
 pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
     let (service, template) = value.strip_prefix(MARKER)?.split_once(MARKER)?;
     let credentials = credentials.get(service);
@@ -137,7 +136,6 @@ pub fn forward(credentials: &mut Map<String, Value>) {
 }
 
 /// The host and the port of a service, as in a URL.
-#[must_use]
 pub fn address(credentials: &Map<String, Value>) -> Option<String> {
     let (host, port) = (
         credentials.get("hostname")?.as_str()?,

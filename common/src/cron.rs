@@ -58,7 +58,6 @@ impl Schedule {
     }
 
     /// False if another release accepted the expression, but this one cannot read it.
-    #[must_use]
     pub fn is_known(&self) -> bool {
         self.pattern.is_some()
     }
@@ -69,7 +68,6 @@ impl Schedule {
     }
 
     /// The expression as written.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.expression
     }
@@ -78,7 +76,6 @@ impl Schedule {
     ///
     /// Returns `None` if there is none: this release does not know the expression or the zone, a period since 1970
     /// (`%n`) is so long that the search gives up, or the calendar ends.
-    #[must_use]
     pub fn next_after(&self, after: Timestamp, zone: &Zone) -> Option<Timestamp> {
         let pattern = self.pattern.as_ref()?;
         let mut minute = zone.first_minute_due_after(after)?;

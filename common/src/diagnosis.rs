@@ -42,7 +42,6 @@ pub struct Failed<'a> {
 }
 
 /// The reason for a failure and its remedy; none if the output does not show them.
-#[must_use]
 pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
     let rules = [
         result_of_build,
@@ -59,21 +58,18 @@ pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
 }
 
 /// The port that a program insists on, by its output.
-#[must_use]
 pub fn fixed_port(output: &str) -> Option<u16> {
     let refused = pattern!(r"listen E(?:ADDRINUSE|ACCES)[^\n]*:(\d+)\b");
     capture(refused, output)?.parse().ok()
 }
 
 /// True if a build could not get the image that its `Dockerfile` begins with.
-#[must_use]
 pub fn lacks_base_image(output: &str) -> bool {
     output.contains("failed to resolve source metadata")
         || output.contains("creating build container")
 }
 
 /// True for a page that a framework shows in debug mode.
-#[must_use]
 pub fn is_debug_page(page: &str) -> bool {
     pattern!(
         r"<code>DEBUG = True</code>|Werkzeug Debugger|/@vite/client|Rails\.root: |window\.ignite\("
@@ -87,7 +83,6 @@ fn result_of_build(failed: &Failed<'_>) -> Option<String> {
 }
 
 /// The variables that a user must set, by a program's output. Empty if the program lacks a database, which comes first.
-#[must_use]
 pub fn variables_to_set(output: &str) -> Vec<String> {
     let names = Some(unset_variables(output));
     let names = names.filter(|names| database_of(names).is_none());

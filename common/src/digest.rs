@@ -22,7 +22,6 @@ pub struct DigestError;
 
 impl Digest {
     /// The digest of `bytes`.
-    #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         let mut hasher = Hasher::default();
         hasher.update(bytes);
@@ -30,7 +29,6 @@ impl Digest {
     }
 
     /// The 64 hexadecimal characters.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -47,7 +45,6 @@ impl Hasher {
     }
 
     /// The digest of all pieces so far.
-    #[must_use]
     pub fn finish(self) -> Digest {
         use std::fmt::Write as _;
         let mut text = String::with_capacity(64);
@@ -93,7 +90,6 @@ pub struct PackageReference {
 
 impl PackageReference {
     /// The package of an instance that needs no files. Nothing is stored or fetched for it.
-    #[must_use]
     pub fn empty() -> Self {
         Self {
             digest: Digest::of(&[]),
@@ -102,7 +98,6 @@ impl PackageReference {
     }
 
     /// True for [`empty`](Self::empty).
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.size == 0
     }

@@ -31,7 +31,6 @@ const EPILOGUES: [&str; 9] = [
 
 /// The first error of a compiler in an output, or else its last exception, or else its last line with a word such as
 /// "error".
-#[must_use]
 pub fn error_line(output: &str) -> Option<String> {
     let lines = output.lines().map(str::trim);
     let mut lines = lines.filter(|line| !EPILOGUES.iter().any(|start| line.starts_with(start)));
@@ -42,7 +41,6 @@ pub fn error_line(output: &str) -> Option<String> {
 }
 
 /// True if a line of a log reports an error. This is stricter than [`error_line`], because the program may be well.
-#[must_use]
 pub fn is_error(line: &str) -> bool {
     const LEVELS: [&str; 5] = ["ERROR", "FATAL", "CRITICAL", "Traceback", "panicked"];
     const LABELS: [&str; 5] = ["error:", "fatal:", "panic:", "[error]", "level=error"];

@@ -56,7 +56,6 @@ pub const LANGUAGES: [FetchableLanguage; 3] = [
 
 impl FetchableLanguage {
     /// The language of a runtime, if this version may exist. Only numbers pass, so it is safe in a command.
-    #[must_use]
     pub fn find(plugin: &str, version: &str) -> Option<&'static Self> {
         let numbers: Vec<u32> = version
             .split('.')

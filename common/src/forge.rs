@@ -120,7 +120,6 @@ impl Forge {
     }
 
     /// The content of a webhook; none if it does not name the repository.
-    #[must_use]
     pub fn delivery(self, event: &str, payload: &Value) -> Option<Delivery> {
         let text = |path: &str| payload.pointer(path).and_then(Value::as_str);
         let repository = match self {
@@ -155,7 +154,6 @@ impl Forge {
     }
 
     /// The request that reports a commit's status to the forge; none for a repository URL without `https`.
-    #[must_use]
     pub fn status(self, repository: &str, status: &Status<'_>) -> Option<StatusRequest> {
         let commit = status.commit;
         let description: String = status
@@ -230,7 +228,6 @@ fn merge_request(payload: &Value) -> Option<Event> {
 }
 
 /// The path in a repository's URL: `owner/name`.
-#[must_use]
 pub fn path_of(address: &str) -> &str {
     let path = match address.split_once("://") {
         Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),
@@ -242,7 +239,6 @@ pub fn path_of(address: &str) -> &str {
 }
 
 /// True if the forge's name for a repository matches this URL. Forges ignore case.
-#[must_use]
 pub fn is_at(repository: &str, address: &str) -> bool {
     let (path, name) = (path_of(address), repository.trim_matches('/'));
     let start = path.len().checked_sub(name.len());

@@ -40,7 +40,6 @@ const KINDS: [FrameKind; 7] = [
 pub struct InvalidFrame;
 
 /// Encodes a frame.
-#[must_use]
 pub fn frame(kind: FrameKind, content: &[u8]) -> Vec<u8> {
     let number = KINDS.iter().position(|one| *one == kind);
     let number = number.and_then(|number| u8::try_from(number).ok());
@@ -87,7 +86,6 @@ impl Frames {
     }
 
     /// The received part of the following frames.
-    #[must_use]
     pub fn into_rest(self) -> Vec<u8> {
         self.buffer
     }

@@ -48,7 +48,6 @@ pub struct NumberError {
 }
 
 /// True if both cluster IDs are known (not empty) and differ.
-#[must_use]
 pub fn is_other_cluster(expected: &str, found: &str) -> bool {
     !expected.is_empty() && !found.is_empty() && expected != found
 }
@@ -155,7 +154,6 @@ macro_rules! checked_name {
             }
 
             /// The name as written.
-            #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -258,7 +256,6 @@ checked_name!(
 
 impl ApplicationName {
     /// True if `text` names the same application. Names are not case-sensitive, because hostnames are not.
-    #[must_use]
     pub fn is_same(&self, text: &str) -> bool {
         self.0.eq_ignore_ascii_case(text)
     }
@@ -266,7 +263,6 @@ impl ApplicationName {
 
 impl HostPattern {
     /// True for `*.example.com`.
-    #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.0.starts_with("*.")
     }

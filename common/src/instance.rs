@@ -91,7 +91,6 @@ pub struct FailureFields {
 
 impl FailureFields {
     /// True if the failure has none.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -99,7 +98,6 @@ impl FailureFields {
 
 impl Failure {
     /// A failure without output or fields.
-    #[must_use]
     pub fn new(code: FailureCode, message: impl Into<String>) -> Self {
         Self {
             code,

@@ -42,7 +42,6 @@ pub enum JobKind {
 
 impl JobKind {
     /// True for work on the data of a service.
-    #[must_use]
     pub const fn is_about_data(self) -> bool {
         matches!(self, Self::Backup | Self::Restore | Self::Move)
     }
@@ -68,7 +67,6 @@ pub enum JobState {
 
 impl JobState {
     /// True if the job has ended.
-    #[must_use]
     pub fn is_final(self) -> bool {
         match self {
             Self::Waiting | Self::Running => false,
@@ -134,7 +132,6 @@ pub enum StepName {
 
 impl StepName {
     /// The word that users see.
-    #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
             Self::Source => "source",
@@ -200,7 +197,6 @@ pub struct JobFailure {
 
 impl JobFailure {
     /// A failure of the job itself, without an instance or output.
-    #[must_use]
     pub fn new(step: StepName, code: &str, message: String) -> Self {
         Self {
             step,
@@ -228,14 +224,12 @@ impl Job {
     }
 
     /// True for a deployment that stops the application and backs it up.
-    #[must_use]
     pub fn is_safe_update(&self) -> bool {
         matches!(self.kind, JobKind::Deploy | JobKind::Rollback)
             && self.steps.iter().any(|step| step.name == StepName::BackUp)
     }
 
     /// What remains of a job that was not completed, in words.
-    #[must_use]
     pub fn describe_leftovers(&self) -> &'static str {
         let has_started = |name: StepName| {
             let mut steps = self.steps.iter();
@@ -305,7 +299,6 @@ pub struct Job {
 }
 
 /// The sentence about a build that waits until one of these `jobs` has been built on `node`.
-#[must_use]
 pub fn waiting_for_builds(node: &str, jobs: &[JobId]) -> String {
     let ids: Vec<String> = jobs.iter().map(ToString::to_string).collect();
     match ids.split_last() {

@@ -72,7 +72,6 @@ pub fn words(command: &str) -> Result<Vec<String>, LaunchError> {
 }
 
 /// Quotes `text` as a single word for a shell, without any special meaning.
-#[must_use]
 pub fn quoted(text: &str) -> String {
     let is_plain = |one: char| one.is_ascii_alphanumeric() || "-_./=:@+".contains(one);
     match !text.is_empty() && text.chars().all(is_plain) {

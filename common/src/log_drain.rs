@@ -25,7 +25,6 @@ pub enum DrainScheme {
 
 impl DrainScheme {
     /// Parses the scheme of a URL.
-    #[must_use]
     pub fn parse(scheme: &str) -> Option<Self> {
         match scheme {
             "syslog+tls" => Some(Self::SyslogTls),
@@ -37,7 +36,6 @@ impl DrainScheme {
     }
 
     /// True if the receiver must present a trusted certificate.
-    #[must_use]
     pub fn has_tls(self) -> bool {
         matches!(self, Self::SyslogTls | Self::Https)
     }

@@ -51,7 +51,6 @@ impl LineSplitter {
     }
 
     /// The length of the incomplete line.
-    #[must_use]
     pub const fn waiting(&self) -> usize {
         self.partial.bytes.len()
     }
@@ -63,7 +62,6 @@ impl LineSplitter {
 }
 
 /// The length of the text without an incomplete character at its end.
-#[must_use]
 pub fn complete_utf8_len(text: &[u8]) -> usize {
     match std::str::from_utf8(text) {
         Err(error) if error.error_len().is_none() => error.valid_up_to(),

@@ -105,7 +105,6 @@ pub struct Notice {
 
 impl Notice {
     /// A notice that belongs to no particular line.
-    #[must_use]
     pub fn general(path: &str, message: String) -> Self {
         Self {
             line: 1,
@@ -174,7 +173,6 @@ pub fn parse_with(
 }
 
 /// True if the file declares itself a manifest, even if it has faults.
-#[must_use]
 pub fn is_manifest(bytes: &[u8]) -> bool {
     const KEY: &[u8] = b"manifest";
     // Most files are not manifests, and need not be parsed.
@@ -190,14 +188,12 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
 }
 
 /// A manifest with another name of its application, and all else as it was written. None if it has no name.
-#[must_use]
 pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;
     replace_text(text, root.get("application")?.get("name")?, name.as_str())
 }
 
 /// A manifest with another image for a type, and all else as it was written. None if the type has no image.
-#[must_use]
 pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;
     let mut types = root.get("instances")?.items().iter();
@@ -211,7 +207,6 @@ pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> 
 }
 
 /// The `image_template` of each type that has one.
-#[must_use]
 pub fn image_templates(text: &str) -> BTreeMap<InstanceTypeName, String> {
     let root = parse_foreign(text).ok().map(|(root, _)| root);
     let types = root

@@ -18,7 +18,6 @@ impl Manual {
     }
 
     /// All of these pages as one text, for language models.
-    #[must_use]
     pub fn text(self) -> String {
         let pages = self
             .pages()
@@ -27,7 +26,6 @@ impl Manual {
     }
 
     /// The contents of a page or an image.
-    #[must_use]
     pub fn file(self, path: &str) -> Option<&'static [u8]> {
         let found = self.0.iter().find(|(known, _)| *known == path);
         found.map(|(_, bytes)| *bytes)

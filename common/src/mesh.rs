@@ -62,7 +62,6 @@ pub struct TunnelStatus {
 
 impl Mesh {
     /// True if an address is behind a tunnel.
-    #[must_use]
     pub fn leads_to(&self, to: SocketAddr) -> bool {
         let there = self.nodes.values().filter(|node| node.address == to.ip());
         there
@@ -84,7 +83,6 @@ impl Mesh {
     }
 
     /// The ports of a node's tunnel.
-    #[must_use]
     pub fn ports_of(&self, node: NodeId) -> Option<&TunnelPorts> {
         self.nodes.get(&node)?.ports.as_ref()
     }
@@ -92,7 +90,6 @@ impl Mesh {
 
 impl TunnelPorts {
     /// True if the tunnel accepts connections for this port.
-    #[must_use]
     pub fn leads_to(&self, port: u16) -> bool {
         port != self.tunnel && self.instances.contains(&port)
     }

@@ -27,13 +27,11 @@ pub struct NetworkError {
 
 impl Network {
     /// True if the range contains `address`. An IPv4-mapped IPv6 address is treated as IPv4.
-    #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         bits(address) & mask(self.length) == self.prefix
     }
 
     /// True if the range contains all addresses of another.
-    #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         self.length <= other.length && other.prefix & mask(self.length) == self.prefix
     }
@@ -119,7 +117,6 @@ pub const VISITOR_HEADER: &str = "x-forwarded-visitor";
 pub const CACHEABLE: &str = "pm-cacheable";
 
 /// The address in an entry of `X-Forwarded-For`. Some proxies add a port.
-#[must_use]
 pub fn forwarded_address(entry: &str) -> Option<IpAddr> {
     let entry = entry.trim();
     let with_port = || {
@@ -131,14 +128,12 @@ pub fn forwarded_address(entry: &str) -> Option<IpAddr> {
 }
 
 /// Addresses or networks, separated by commas.
-#[must_use]
 pub fn list(addresses: &[impl fmt::Display]) -> String {
     let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }
 
 /// True for an address that the internet cannot reach.
-#[must_use]
 pub fn is_private(address: IpAddr) -> bool {
     const PRIVATE: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 198.18.0.0/15 ::1 fc00::/7 fe80::/10";
     PRIVATE.split(' ').any(|network| {

@@ -77,7 +77,6 @@ pub struct BuildCapacity {
 
 impl BuildCapacity {
     /// True unless the node's settings change it.
-    #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -109,7 +108,6 @@ pub struct Node {
 
 impl Node {
     /// Its public addresses, or else the one for its peers.
-    #[must_use]
     pub fn visitor_addresses(&self) -> &[IpAddr] {
         if self.public_addresses.is_empty() {
             std::slice::from_ref(&self.description.address)
@@ -119,7 +117,6 @@ impl Node {
     }
 
     /// The URL of its API at its first public address.
-    #[must_use]
     pub fn public_api(&self) -> Option<String> {
         let (scheme, rest) = self.description.api.split_once("://")?;
         let port = rest
@@ -137,7 +134,6 @@ impl Node {
 
 impl NodeDescription {
     /// The addresses that it uses with other nodes: that of its instances, and that of its API unless it is a name.
-    #[must_use]
     pub fn peer_addresses(&self) -> BTreeSet<IpAddr> {
         let api = self
             .api

@@ -39,7 +39,6 @@ pub enum Origin {
 
 impl Origin {
     /// True if no text is too long to be recorded.
-    #[must_use]
     pub fn is_short(&self) -> bool {
         let (Self::Remote {
             address: text,
@@ -80,7 +79,6 @@ impl fmt::Display for Origin {
 
 /// Normalizes the URL of a remote: the same for every protocol, and without a login. None for a local directory, which
 /// other machines do not have.
-#[must_use]
 pub fn address(remote: &str) -> Option<String> {
     let remote = remote.trim();
     // `ext::…` is a command, such as those that `pm repository remote` adds.

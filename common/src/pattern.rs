@@ -14,7 +14,6 @@ macro_rules! compiled_pattern {
 pub use compiled_pattern as pattern;
 
 /// Compiles an expression of ours. Its classes are those of ASCII, because Unicode's are slow to compile and to match.
-#[must_use]
 pub fn compile(expression: &str) -> Regex {
     let ascii = expression
         .replace(r"\w", "[[:word:]]")
@@ -24,7 +23,6 @@ pub fn compile(expression: &str) -> Regex {
 }
 
 /// The text of the first group that took part in the first match.
-#[must_use]
 pub fn capture<'a>(pattern: &Regex, text: &'a str) -> Option<&'a str> {
     let groups = pattern.captures(text)?;
     Some(groups.iter().skip(1).flatten().next()?.as_str())

@@ -55,7 +55,6 @@ pub enum PlanItemKind {
 
 impl PlanItem {
     /// A conclusion from a place, which is `FILE` or `FILE:LINE`.
-    #[must_use]
     pub fn conclusion(place: &str, text: impl Into<String>) -> Self {
         let numbered = place.rsplit_once(':');
         let numbered = numbered.and_then(|(file, line)| Some((file, Some(line.parse().ok()?))));
@@ -70,7 +69,6 @@ impl PlanItem {
     }
 
     /// A notice.
-    #[must_use]
     pub fn notice(text: impl Into<String>) -> Self {
         Self {
             kind: PlanItemKind::Notice,
@@ -82,7 +80,6 @@ impl PlanItem {
     }
 
     /// A warning.
-    #[must_use]
     pub fn warning(text: impl Into<String>) -> Self {
         Self {
             kind: PlanItemKind::Warning,
@@ -91,7 +88,6 @@ impl PlanItem {
     }
 
     /// The item as a line of output, which shows its kind.
-    #[must_use]
     pub fn labeled(&self) -> String {
         match self.kind {
             PlanItemKind::Conclusion => format!("  {self}"),

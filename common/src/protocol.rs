@@ -29,19 +29,16 @@ impl ProtocolVersion {
     pub const CURRENT: Self = Self(6);
 
     /// True if programs with this version have a feature.
-    #[must_use]
     pub fn supports(self, feature: Feature) -> bool {
         self >= feature.since()
     }
 
     /// True for the first version. It is omitted in messages, so that older programs can read them.
-    #[must_use]
     pub fn is_first(&self) -> bool {
         *self == Self::FIRST
     }
 
     /// Parses the header [`RELEASE`](crate::api::RELEASE), which the first release does not send.
-    #[must_use]
     pub fn from_header(value: Option<&str>) -> Self {
         let number = value.and_then(|text| text.parse().ok());
         number.map_or(Self::FIRST, Self)

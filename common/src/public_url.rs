@@ -20,13 +20,11 @@ pub struct RouterPorts {
 
 impl RouterPorts {
     /// Ports of routers without HTTPS.
-    #[must_use]
     pub const fn plain(http: u16) -> Self {
         Self { http, https: None }
     }
 
     /// The URL of a hostname. `has_certificate` is true if browsers trust its certificate.
-    #[must_use]
     pub fn url(self, hostname: &str, has_certificate: bool) -> String {
         match self.https.filter(|_| has_certificate) {
             Some(HTTPS) => format!("https://{hostname}/"),

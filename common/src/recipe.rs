@@ -58,7 +58,6 @@ pub struct RecipeQuestion {
 
 impl Recipe {
     /// The reasons not to release a catalog with it.
-    #[must_use]
     pub fn stale_reasons(&self, now: Timestamp) -> Vec<String> {
         let name = &self.id.name;
         let review = match self.reviewed.zip(self.id.supported_until) {
@@ -72,13 +71,11 @@ impl Recipe {
 
 impl RecipeVersion {
     /// True if this is a later version than another. Numbers are compared as such, so 1.10 follows 1.9.
-    #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
         numbers(&self.version) > numbers(&other.version)
     }
 
     /// The version in the catalog of `pm`, if that is newer.
-    #[must_use]
     pub fn newer_built_in(&self) -> Option<&'static str> {
         let (_, current) = CURRENT
             .into_iter()
@@ -87,7 +84,6 @@ impl RecipeVersion {
     }
 
     /// The sentence about a known hole through which strangers get in.
-    #[must_use]
     pub fn hole(&self) -> Option<String> {
         let Self { name, version, .. } = self;
         let mut holes = HOLES
@@ -98,7 +94,6 @@ impl RecipeVersion {
     }
 
     /// That sentence, and the one about the end of its support.
-    #[must_use]
     pub fn warnings(&self, now: Timestamp) -> Vec<String> {
         let Self {
             name,
@@ -122,14 +117,12 @@ impl RecipeVersion {
 }
 
 /// The last moment of a day such as `2027-12-31`.
-#[must_use]
 pub fn parse_day(text: &str) -> Option<Timestamp> {
     let day: jiff::civil::Date = text.parse().ok()?;
     Timestamp::parse(&format!("{day}T23:59:59Z"))
 }
 
 /// The day of a time, in that form.
-#[must_use]
 pub fn day(at: Timestamp) -> String {
     format!("{:.10}", at.to_string())
 }

@@ -7,7 +7,6 @@ use crate::toolchain::{Tool, ToolSpec, Toolchain};
 
 impl RuntimeSpec {
     /// True if a toolchain provides its language or server, so that nodes need not have that.
-    #[must_use]
     pub fn has_own_language(&self) -> bool {
         let mut tools = self.tools.iter().filter_map(|spec| Tool::find(&spec.name));
         tools.any(|tool| tool.runtime == Some(self.plugin.as_str()))
@@ -71,7 +70,6 @@ impl VersionSpec {
     }
 
     /// The tools of all its runtimes, each request once.
-    #[must_use]
     pub fn tools(&self) -> Vec<&ToolSpec> {
         let mut tools: Vec<&ToolSpec> = Vec::new();
         for spec in self.runtimes().flat_map(|runtime| &runtime.tools) {

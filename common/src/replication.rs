@@ -31,7 +31,6 @@ pub const DIRECT_VARIABLE: &str = "SERVER_DIRECT";
 pub const ICU_PREFIX: &str = "icu-";
 
 /// True for the credentials of a database whose server can change at any time.
-#[must_use]
 pub fn fails_over(credentials: &serde_json::Value) -> bool {
     credentials[CREDENTIAL] == true && credentials["provider"] != PARAMETERS
 }
@@ -68,7 +67,6 @@ pub enum ServerDuty {
 
 impl ServerDuty {
     /// True if the server accepts writes.
-    #[must_use]
     pub const fn is_primary(self) -> bool {
         matches!(self, Self::Single | Self::Alone(_) | Self::Paired(_))
     }
@@ -151,7 +149,6 @@ pub enum ServerStage {
 
 impl ServerStage {
     /// True for the stages of a primary whose PostgreSQL responds.
-    #[must_use]
     pub const fn is_up(self) -> bool {
         matches!(
             self,

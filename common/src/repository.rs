@@ -37,7 +37,6 @@ pub struct ProjectFolder {
 
 impl ProjectFolder {
     /// True for the whole repository, with the usual manifest.
-    #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -103,7 +102,6 @@ impl FetchError {
     pub const ACCESS_REFUSED: &str = "repository_refused";
 
     /// An error that has only a reason.
-    #[must_use]
     pub fn new(why: impl Into<String>) -> Self {
         Self {
             code: "failed".to_owned(),
@@ -113,7 +111,6 @@ impl FetchError {
     }
 
     /// Reads the text that older programs have instead. Nothing else in this crate reads our own sentences.
-    #[must_use]
     pub fn from_older_text(text: &str) -> Self {
         let rest = text.rsplit_once("\n  why: ").map_or(text, |(_, rest)| rest);
         let (why, next) = rest.rsplit_once("\n  next: ").unwrap_or((rest, ""));
@@ -124,7 +121,6 @@ impl FetchError {
     }
 
     /// The text for older programs.
-    #[must_use]
     pub fn older_text(&self) -> String {
         let next = self.next.as_ref().map(|next| format!("\n  next: {next}"));
         format!(
@@ -202,13 +198,11 @@ pub struct ForgeResult {
 const TOKEN_PREFIX: &str = "repository of ";
 
 /// The name of a token that deploys the repository of an application.
-#[must_use]
 pub fn token_name(application: &str, suffix: &str) -> String {
     format!("{TOKEN_PREFIX}{application} {suffix}")
 }
 
 /// True if an author is such a token.
-#[must_use]
 pub fn is_token_name(author: &str) -> bool {
     author.starts_with(TOKEN_PREFIX)
 }

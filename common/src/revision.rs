@@ -26,7 +26,6 @@ pub struct Revision {
 
 impl Revision {
     /// True if no text is too long.
-    #[must_use]
     pub fn is_short(&self) -> bool {
         let texts = [&self.commit, &self.author, &self.subject];
         texts

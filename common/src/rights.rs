@@ -29,7 +29,6 @@ impl UserRole {
     pub const ALL: [Self; 4] = [Self::Viewer, Self::Developer, Self::Operator, Self::Admin];
 
     /// The name of the role, as typed by users.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",

@@ -110,7 +110,6 @@ impl Route {
     }
 
     /// True if routers have any rule to apply for its hostname.
-    #[must_use]
     pub fn has_rules(&self) -> bool {
         self.any(&|route| route.weighted.is_some() || *route.rules != RouteRules::default())
     }
@@ -149,7 +148,6 @@ pub struct Sleep {
 pub const WAKE_PATH: &str = "/v1/node/wake/{instance}";
 
 /// True if a URL's path is `prefix`, or below it.
-#[must_use]
 pub fn is_below(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -160,7 +158,6 @@ impl RoutingTable {
     ///
     /// `host` must be in lower case, without a port or a trailing dot. `*.example.com` matches every name that ends
     /// with `.example.com`, at any depth, but not `example.com` itself.
-    #[must_use]
     pub fn lookup(&self, host: &str) -> Option<&Route> {
         if let Some(route) = self.routes.get(host) {
             return Some(route);

@@ -35,7 +35,6 @@ pub const ENTER_PATH: &str = "/enter";
 pub const TICKET_PATH: &str = "/.paasmaker/login";
 
 /// True for a value that need not be serialized.
-#[must_use]
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

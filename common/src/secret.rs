@@ -25,13 +25,11 @@ pub struct Secret(String);
 
 impl Secret {
     /// Wraps `text` so that it is not shown.
-    #[must_use]
     pub fn new(text: String) -> Self {
         Self(text)
     }
 
     /// The secret itself. Call this only where it is needed.
-    #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -52,13 +50,11 @@ pub struct Hidden<T>(T);
 
 impl<T> Hidden<T> {
     /// Wraps a value so that it is not shown.
-    #[must_use]
     pub const fn new(value: T) -> Self {
         Self(value)
     }
 
     /// The value itself. Call this only where it is needed.
-    #[must_use]
     pub const fn reveal(&self) -> &T {
         &self.0
     }

@@ -37,7 +37,6 @@ pub struct VariableNameError {
 
 impl VariableName {
     /// The name as written.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -82,7 +81,6 @@ impl<T> Default for Settings<T> {
 
 impl<T> Settings<T> {
     /// True if there are no settings. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.all.is_empty() && self.types.is_empty()
     }

@@ -35,13 +35,11 @@ pub struct SharedStorage {
 
 impl SharedStorage {
     /// The folder that contains those of all services of the cluster.
-    #[must_use]
     pub fn cluster_folder(&self) -> PathBuf {
         Path::new(&self.mount_point).join(format!("paasmaker-{}", self.cluster))
     }
 
     /// The directory of a service. None if its name is not valid for a folder.
-    #[must_use]
     pub fn directory(
         &self,
         id: ApplicationId,
@@ -73,7 +71,6 @@ pub struct SharedDirectory {
 
 impl SharedDirectory {
     /// The path of the live files on every node.
-    #[must_use]
     pub fn files(&self) -> PathBuf {
         self.folder.join(LIVE_FILES)
     }

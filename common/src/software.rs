@@ -117,7 +117,6 @@ impl Software {
     }
 
     /// True if it provides a runtime that the node has installed.
-    #[must_use]
     pub fn is_offered_by(&self, node: &NodeDescription) -> bool {
         node.runtimes.iter().any(|(plugin, versions)| {
             Some(plugin.as_str()) == self.runtime
@@ -126,7 +125,6 @@ impl Software {
     }
 
     /// True if the node has noticed it, as far as its description can show that.
-    #[must_use]
     pub fn is_ready_on(&self, node: &NodeDescription) -> bool {
         if [Capability::Network, Capability::Dockerfiles]
             .map(Capability::version)
@@ -142,14 +140,12 @@ impl Software {
     }
 
     /// Its usual name.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         self.names.first().copied().unwrap_or_default()
     }
 }
 
 /// The command that installs these runtimes on all nodes, in backticks. None if it can install none of them.
-#[must_use]
 pub fn add_command(plugins: &[&str]) -> Option<String> {
     let needed = ALL
         .iter()

@@ -33,7 +33,6 @@ pub const RULES: &str = "PAASMAKER_RULES";
 pub const THIRD_PLAN: &str = "3";
 
 /// True for a value of [`PLAN`] with which the cluster observes the files that an application writes.
-#[must_use]
 pub fn is_observed(plan: &str) -> bool {
     [SECOND_PLAN, THIRD_PLAN].contains(&plan)
 }

@@ -53,7 +53,6 @@ pub fn questions(text: &str) -> Result<Vec<Question>, String> {
 }
 
 /// Replaces the placeholders that have an answer. In pages, the answers stay text for browsers and template engines.
-#[must_use]
 pub fn fill(text: &str, answers: &BTreeMap<String, String>, file_name: &str) -> String {
     let is_page = [".html", ".htm", ".ejs", ".erb"]
         .iter()

@@ -95,14 +95,12 @@ fn unix_lines(text: &str) -> String {
 }
 
 /// True if `text` has only ASCII letters, digits and characters of `others`. An empty text passes.
-#[must_use]
 pub fn is_alphanumeric_or(text: &str, others: &str) -> bool {
     text.chars()
         .all(|character| character.is_ascii_alphanumeric() || others.contains(character))
 }
 
 /// Quotes `word` for a shell, if necessary.
-#[must_use]
 pub fn typed(word: &str) -> String {
     if !word.is_empty() && is_alphanumeric_or(word, "-_./:@%+,") {
         word.to_owned()
@@ -112,7 +110,6 @@ pub fn typed(word: &str) -> String {
 }
 
 /// Joins `items` with `separator`, or returns `fallback` if there are none.
-#[must_use]
 pub fn join_or<T: Borrow<str>>(items: &[T], separator: &str, fallback: &str) -> String {
     if items.is_empty() {
         fallback.to_owned()

@@ -37,14 +37,12 @@ impl Timestamp {
     }
 
     /// Reads a time in the form of RFC 3339, as it is displayed.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let time: jiff::Timestamp = text.parse().ok()?;
         u64::try_from(time.as_millisecond()).ok().map(Self)
     }
 
     /// The time since `earlier`; zero if it is in the future.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
     }
@@ -82,13 +80,11 @@ pub struct Span(pub u64);
 
 impl Span {
     /// Creates a span from whole seconds.
-    #[must_use]
     pub const fn seconds(seconds: u64) -> Self {
         Self(seconds.saturating_mul(1000))
     }
 
     /// The span in a single unit, rounded down, as users type it: `250ms`, `1.5s`, `5m`, `3h`, `2d`.
-    #[must_use]
     pub fn rounded(self) -> String {
         match self.0 / 1000 {
             0 => format!("{}ms", self.0),
@@ -103,7 +99,6 @@ impl Span {
     }
 
     /// Converts the span to the standard library's type.
-    #[must_use]
     pub const fn duration(self) -> std::time::Duration {
         std::time::Duration::from_millis(self.0)
     }
@@ -123,7 +118,6 @@ impl fmt::Display for Span {
 }
 
 /// Microseconds in the form of [`Span::rounded`], with a decimal for the shortest.
-#[must_use]
 pub fn latency(us: u64) -> String {
     match us {
         0..10_000 => format!("{}.{}ms", us / 1000, us % 1000 / 100),

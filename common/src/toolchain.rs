@@ -73,7 +73,6 @@ pub struct OpenTools {
 
 impl OpenTools {
     /// True if the build has nothing to choose.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.wanted.is_empty()
     }
@@ -104,7 +103,6 @@ pub struct ToolView {
 
 impl ToolView {
     /// The advice for a version that has ended, if the project allows no later series.
-    #[must_use]
     pub fn pin_advice(&self) -> Option<String> {
         let (tool, wanted) = (Tool::find(&self.name)?, &self.wanted);
         let mut newest = tool
@@ -116,7 +114,6 @@ impl ToolView {
     }
 
     /// The reason to update it, if there is one.
-    #[must_use]
     pub fn concern(&self) -> Option<String> {
         let newer = self
             .newer
@@ -143,7 +140,6 @@ impl std::fmt::Display for ToolView {
 
 impl ToolSpec {
     /// A request for which no version has been chosen.
-    #[must_use]
     pub fn new(name: &str, wanted: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -153,21 +149,18 @@ impl ToolSpec {
     }
 
     /// True if both ask for the same versions of the same tool.
-    #[must_use]
     pub fn is_same_request(&self, other: &Self) -> bool {
         (&self.name, &self.wanted) == (&other.name, &other.wanted)
     }
 }
 
 /// The directory of a toolchain in a sandbox.
-#[must_use]
 pub fn directory(name: &str, version: &str) -> String {
     format!("{DIRECTORY}/{name}-{version}")
 }
 
 impl Toolchain {
     /// Its directory in a sandbox.
-    #[must_use]
     pub fn directory(&self) -> String {
         directory(&self.name, &self.version)
     }

@@ -1,7 +1,6 @@
 //! The paths of URLs: their encoding, and patterns that match them.
 
 /// Encodes a name for a URL.
-#[must_use]
 pub fn encode(name: &str) -> String {
     let mut encoded = String::new();
     for byte in name.bytes() {
@@ -15,7 +14,6 @@ pub fn encode(name: &str) -> String {
 }
 
 /// Decodes a name of a URL; none if it is malformed or not UTF-8.
-#[must_use]
 pub fn decode(part: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(part.len());
     let mut rest = part.bytes();
@@ -32,7 +30,6 @@ pub fn decode(part: &str) -> Option<String> {
 }
 
 /// The names between the slashes of a path, decoded where that is possible.
-#[must_use]
 pub fn names(path: &str) -> Vec<String> {
     let parts = path.split('/').filter(|part| !part.is_empty());
     parts
@@ -41,7 +38,6 @@ pub fn names(path: &str) -> Vec<String> {
 }
 
 /// True if no server could resolve a path to one above its beginning, even by decoding twice or normalizing Unicode.
-#[must_use]
 pub fn is_unambiguous(path: &str) -> bool {
     let is_plain = |one: char| matches!(one, ' '..='~') && !"%\\;".contains(one);
     decode(path).is_some_and(|path| path.chars().all(is_plain) && !path.contains(".."))
@@ -53,13 +49,11 @@ pub struct PathPattern(Vec<String>);
 
 impl PathPattern {
     /// Parses a pattern.
-    #[must_use]
     pub fn of(path: &str) -> Self {
         Self(names(path))
     }
 
     /// The values of the variable parts for a path, encoded as in URLs; none if it does not match.
-    #[must_use]
     pub fn find(&self, names: &[String]) -> Option<Vec<(String, String)>> {
         let mut found = Vec::new();
         for (index, part) in self.0.iter().enumerate() {

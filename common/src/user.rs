@@ -30,7 +30,6 @@ pub struct UserNameError;
 
 impl UserName {
     /// The name as displayed.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }

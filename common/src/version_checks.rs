@@ -79,7 +79,6 @@ pub fn check_quantity(name: &InstanceTypeName, quantity: u32) -> Result<(), Spec
 }
 
 /// The number of crons of all instance types.
-#[must_use]
 pub fn crons_of(spec: &VersionSpec) -> usize {
     spec.instance_types
         .iter()

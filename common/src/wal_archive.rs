@@ -25,7 +25,6 @@ pub const SLOT: &str = "paasmaker_archive";
 pub const MARKER_PREFIX: &str = "paasmaker ";
 
 /// Parses a position such as `0/3000148`.
-#[must_use]
 pub fn position(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;
     let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);

@@ -64,7 +64,6 @@ pub struct WorkspacePolicy {
 
 impl WorkspacePolicy {
     /// True if there is no rule. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -85,7 +84,6 @@ pub struct WorkspaceLimits {
 
 impl WorkspaceLimits {
     /// True if nothing is limited. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -198,7 +198,6 @@ pub enum Error {
 
 impl Config {
     /// The default configuration: instances on loopback, ports 20000–23999, no tags, no tokens for logs, and fencing.
-    #[must_use]
     pub fn new(node: NodeId, data_dir: PathBuf, shim_program: PathBuf, client: Client) -> Self {
         Self {
             node,

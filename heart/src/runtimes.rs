@@ -360,7 +360,6 @@ pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
 }
 
 /// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
-#[must_use]
 pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
     let offered = runtimes().map(|runtime| {
         let installed = installed::versions(runtime.name());

@@ -94,7 +94,6 @@ impl TestApp {
     }
 
     /// The directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         self.directory.path()
     }

@@ -72,13 +72,11 @@ struct Router {
 
 impl Balancer {
     /// Sends GET `/` for `host` to these routers.
-    #[must_use]
     pub fn start(routers: &[SocketAddr], host: &str) -> Self {
         Self::start_with_interval(routers, host, REQUEST_INTERVAL)
     }
 
     /// Starts a balancer that leaves this time between two requests.
-    #[must_use]
     pub fn start_with_interval(routers: &[SocketAddr], host: &str, interval: Duration) -> Self {
         let shared = Arc::new(Shared {
             host: host.to_owned(),
@@ -113,7 +111,6 @@ impl Balancer {
     }
 
     /// True if the last check of every router has succeeded.
-    #[must_use]
     pub fn uses_all_routers(&self) -> bool {
         locked(&self.shared.routers)
             .all
@@ -122,7 +119,6 @@ impl Balancer {
     }
 
     /// The results since the last call.
-    #[must_use]
     pub fn take_requests(&self) -> Requests {
         std::mem::take(&mut locked(&self.shared.requests))
     }

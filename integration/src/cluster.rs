@@ -247,7 +247,6 @@ impl Cluster {
     }
 
     /// Starts a constant load on a host.
-    #[must_use]
     pub fn load(&self, host: &str, connections: usize) -> Load {
         Load::start(self.router, host, connections)
     }

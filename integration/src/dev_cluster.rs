@@ -64,19 +64,16 @@ impl DevCluster {
     }
 
     /// The directory with the test's files.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
     /// The script's output so far.
-    #[must_use]
     pub fn output(&self) -> String {
         fs::read_to_string(self.directory().join("output")).unwrap_or_default()
     }
 
     /// The address of a router; the first has the number 1.
-    #[must_use]
     pub fn router(&self, number: u16) -> SocketAddr {
         (
             Ipv4Addr::LOCALHOST,

@@ -192,7 +192,6 @@ impl DevProcess {
     }
 
     /// A directory that is visible to the applications, and writable for them.
-    #[must_use]
     pub fn shared(&self) -> PathBuf {
         self.directory().join("shared")
     }
@@ -212,7 +211,6 @@ impl DevProcess {
     }
 
     /// The ports for instances.
-    #[must_use]
     pub fn ports(&self) -> std::ops::RangeInclusive<u16> {
         self.ports.ports()
     }
@@ -309,7 +307,6 @@ impl DevProcess {
     }
 
     /// The directory with the test's files.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory
             .as_ref()
@@ -317,13 +314,11 @@ impl DevProcess {
     }
 
     /// The data directory of the cluster.
-    #[must_use]
     pub fn data(&self) -> PathBuf {
         self.directory().join("data")
     }
 
     /// The configuration directory of the user who started the cluster.
-    #[must_use]
     pub fn config_home(&self) -> PathBuf {
         self.directory().join("config")
     }
@@ -420,7 +415,6 @@ impl DevProcess {
     }
 
     /// The hostname of an application's instance type in workspace `default`.
-    #[must_use]
     pub fn host(application: &str) -> String {
         format!("web.{application}.default.localhost")
     }

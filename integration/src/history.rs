@@ -42,7 +42,6 @@ pub struct HistoryOptions {
 
 impl HistoryOptions {
     /// A few concurrent writes, for half a minute, and then whenever a test waits for more.
-    #[must_use]
     pub fn steady(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -53,7 +52,6 @@ impl HistoryOptions {
     }
 
     /// This many writes, fifty at a time, as fast as they are acknowledged.
-    #[must_use]
     pub fn burst(name: &str, max_writes: usize) -> Self {
         Self {
             name: name.to_owned(),
@@ -106,7 +104,6 @@ struct AcknowledgedWrite {
 
 impl History {
     /// Starts the writers, each with another one of these pacemakers.
-    #[must_use]
     pub fn start(clients: &[Client], writing: &HistoryOptions) -> Self {
         let stop = CancellationToken::new();
         let record = Record {
@@ -136,7 +133,6 @@ impl History {
     }
 
     /// The number of acknowledged writes.
-    #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.shared.record().acknowledged.len()
     }
@@ -264,13 +260,11 @@ async fn write(clients: &[Client], name: String) -> Result<()> {
 
 impl Record {
     /// The number of acknowledged writes.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.acknowledged.len()
     }
 
     /// The time from `from` to the first acknowledgment of a write that started after it.
-    #[must_use]
     pub fn first_after(&self, from: Instant) -> Option<Duration> {
         self.acknowledged
             .iter()
@@ -280,7 +274,6 @@ impl Record {
     }
 
     /// The duration of the slowest write that started between the two times.
-    #[must_use]
     pub fn slowest(&self, from: Instant, to: Instant) -> Option<Duration> {
         self.acknowledged
             .iter()
@@ -290,13 +283,11 @@ impl Record {
     }
 
     /// The median duration of the writes that started between the two times.
-    #[must_use]
     pub fn median(&self, from: Instant, to: Instant) -> Option<Duration> {
         self.quantile(from, to, 50)
     }
 
     /// The given percentile of the duration of the writes that started between the two times.
-    #[must_use]
     pub fn quantile(&self, from: Instant, to: Instant, of_hundred: usize) -> Option<Duration> {
         let mut latencies: Vec<Duration> = self
             .acknowledged

@@ -25,7 +25,6 @@ pub struct HttpResponse {
 
 impl HttpResponse {
     /// The first header with this name, which must be in lower case.
-    #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
             .iter()
@@ -34,7 +33,6 @@ impl HttpResponse {
     }
 
     /// The body as text.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }

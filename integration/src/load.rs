@@ -52,13 +52,11 @@ pub struct Tally {
 
 impl Load {
     /// Sends GET `/` for `host` a hundred times per second, spread over this many connections.
-    #[must_use]
     pub fn start(router: SocketAddr, host: &str, connections: usize) -> Self {
         Self::start_with(Shared::default(), router, host, connections)
     }
 
     /// The same as fast as it is answered, so that every connection has a request in flight at any moment.
-    #[must_use]
     pub fn start_unpaced(router: SocketAddr, host: &str, connections: usize) -> Self {
         let shared = Shared {
             is_unpaced: true,
@@ -68,7 +66,6 @@ impl Load {
     }
 
     /// Like [`start`](Self::start), with a new connection for each request.
-    #[must_use]
     pub fn start_without_keep_alive(router: SocketAddr, host: &str) -> Self {
         let shared = Shared {
             reconnects: true,
@@ -93,7 +90,6 @@ impl Load {
     }
 
     /// The number of answered requests.
-    #[must_use]
     pub fn answered(&self) -> u64 {
         self.shared.answered.load(Ordering::Relaxed)
     }

@@ -261,7 +261,6 @@ impl NamespaceCluster {
     }
 
     /// The directory with the test's files.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.directory
             .as_ref()
@@ -269,19 +268,16 @@ impl NamespaceCluster {
     }
 
     /// A directory that is visible to the applications on all machines, and writable for them.
-    #[must_use]
     pub fn shared(&self) -> PathBuf {
         machine::shared(self.directory())
     }
 
     /// The data directory of a machine.
-    #[must_use]
     pub fn data(&self, machine: u8) -> PathBuf {
         machine::data(self.directory(), machine)
     }
 
     /// The data directory as the machine's agent sees it, which may be on a separate disk.
-    #[must_use]
     pub fn agent_data_dir(&self, machine: u8) -> PathBuf {
         let data = self.data(machine);
         let process = self.agent_pid(machine);
@@ -294,7 +290,6 @@ impl NamespaceCluster {
     }
 
     /// The numbers of the machines with this role.
-    #[must_use]
     pub fn with_role(&self, role: &str) -> Vec<u8> {
         let has_role = |machine: &&u8| {
             self.machines[*machine]
@@ -306,19 +301,16 @@ impl NamespaceCluster {
     }
 
     /// The API's address on a machine.
-    #[must_use]
     pub fn api(&self, machine: u8) -> SocketAddr {
         (self.network.address(machine), API_PORT).into()
     }
 
     /// The router's address on a machine.
-    #[must_use]
     pub fn router(&self, machine: u8) -> SocketAddr {
         (self.network.address(machine), ROUTER_PORT).into()
     }
 
     /// The router's HTTPS address on a machine.
-    #[must_use]
     pub fn https(&self, machine: u8) -> SocketAddr {
         (self.network.address(machine), HTTPS_PORT).into()
     }
@@ -357,7 +349,6 @@ impl NamespaceCluster {
     }
 
     /// The hostname that an application's type `web` has in workspace `default`.
-    #[must_use]
     pub fn host(&self, application: &str) -> String {
         format!("web.{application}.default.{}", self.hostname)
     }
@@ -372,7 +363,6 @@ impl NamespaceCluster {
     }
 
     /// Starts a constant load on an application through a machine's router.
-    #[must_use]
     pub fn load(&self, machine: u8, application: &str, connections: usize) -> Load {
         Load::start(self.router(machine), &self.host(application), connections)
     }

@@ -142,13 +142,11 @@ impl Network {
     }
 
     /// The number of machines.
-    #[must_use]
     pub fn machines(&self) -> u8 {
         self.machines
     }
 
     /// The address of a machine.
-    #[must_use]
     pub fn address(&self, machine: u8) -> Ipv4Addr {
         let last = self.moved.get(&machine).unwrap_or(&machine);
         Ipv4Addr::new(198, 18, self.number, *last)
@@ -170,13 +168,11 @@ impl Network {
     }
 
     /// The address at which machines reach the test.
-    #[must_use]
     pub fn observer(&self) -> Ipv4Addr {
         Ipv4Addr::new(198, 18, self.number, OBSERVER)
     }
 
     /// The machine's network namespace.
-    #[must_use]
     pub fn namespace(&self, machine: u8) -> String {
         format!("{PREFIX}{}-{machine}", self.number)
     }
@@ -351,7 +347,6 @@ impl Network {
     ///
     /// The boot ID is read from the file `boot_id` at the start. The command's process is the program itself, so a
     /// signal reaches only it. A disk is mounted for the program and its child processes.
-    #[must_use]
     pub fn command(
         &self,
         machine: u8,

@@ -125,7 +125,6 @@ impl Receiver {
     }
 
     /// The application, for deploying it.
-    #[must_use]
     pub fn application(&self) -> &TestApp {
         &self.application
     }

@@ -35,25 +35,21 @@ impl Slot {
     }
 
     /// The number of seconds by which the cluster's clock must be ahead; less than a minute.
-    #[must_use]
     pub fn seconds_ahead(self) -> i64 {
         self.seconds_ahead.into()
     }
 
     /// Its start on the clock of the test and of applications, in milliseconds.
-    #[must_use]
     pub fn real_ms(self) -> u64 {
         self.time.0 - u64::from(self.seconds_ahead) * 1000
     }
 
     /// Its start on the cluster's clock.
-    #[must_use]
     pub fn time(self) -> Timestamp {
         self.time
     }
 
     /// The cron expression for this minute, once a day.
-    #[must_use]
     pub fn runspec(self) -> String {
         let minutes = self.time.0 / MINUTE_MS;
         let hours = minutes / MINUTES_PER_HOUR;

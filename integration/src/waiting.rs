@@ -15,7 +15,6 @@ const DELAY_MIN: Duration = Duration::from_millis(10);
 const DELAY_MAX: Duration = Duration::from_millis(400);
 
 /// How long tests wait.
-#[must_use]
 pub fn default_timeout() -> Duration {
     std::env::var(TIMEOUT_VARIABLE)
         .ok()

@@ -108,7 +108,6 @@ pub struct ConfigError {
 impl Config {
     /// The defaults for a pacemaker that is alone in its cluster and has no certificate, as in `pm dev`. Its key and
     /// its tokens must still be set.
-    #[must_use]
     pub fn standalone(data_dir: PathBuf, api: SocketAddr) -> Self {
         Self {
             member: 1,
@@ -199,7 +198,6 @@ impl Config {
 }
 
 /// The SHA-256 of a bearer token in hexadecimal, which the state has instead of the token.
-#[must_use]
 pub fn token_hash(token: &str) -> String {
     Digest::of(token.as_bytes()).to_string()
 }

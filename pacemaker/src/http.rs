@@ -391,7 +391,6 @@ pub(crate) fn routes(api: &Arc<Api>, manual: pacemaker_console::Manual) -> Route
 }
 
 /// The console's "Page not found", if a browser asks for an unknown address outside the API.
-#[must_use]
 pub fn not_found_page(request: &Request) -> Option<Response> {
     let accept = request.headers().get(http::header::ACCEPT)?.to_str().ok()?;
     let is_page = accept.contains("text/html") && !request.uri().path().starts_with("/v1/");

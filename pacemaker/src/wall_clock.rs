@@ -22,7 +22,6 @@ struct Scale {
 
 impl WallClock {
     /// The system's clock.
-    #[must_use]
     pub fn system() -> Self {
         Self::default()
     }
@@ -30,7 +29,6 @@ impl WallClock {
     /// A clock for tests, in which minutes pass in seconds. Until `start`, it shows the system's time; from then on,
     /// it runs `rate` times as fast. All clocks with the same values show the same time. Only crons use it, also for
     /// their timeouts.
-    #[must_use]
     pub fn scaled(start: Timestamp, rate: u32) -> Self {
         Self {
             scale: Some(Scale {
@@ -41,7 +39,6 @@ impl WallClock {
     }
 
     /// The time of day.
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -64,7 +61,6 @@ impl WallClock {
     }
 
     /// How long it takes until this clock shows `time`, rounded up to a millisecond.
-    #[must_use]
     pub fn until(&self, time: Timestamp) -> Duration {
         let real = match self.scale {
             Some(Scale { start, .. }) if time > start => {
@@ -77,13 +73,11 @@ impl WallClock {
     }
 
     /// How long `span` of this clock really takes.
-    #[must_use]
     pub fn real_duration(&self, span: Span) -> Duration {
         span.duration() / self.rate()
     }
 
     /// How far this clock advances in `real`.
-    #[must_use]
     pub fn shown(&self, real: Duration) -> Span {
         let shown = real.saturating_mul(self.rate()).as_millis();
         Span(u64::try_from(shown).unwrap_or(u64::MAX))

@@ -88,7 +88,6 @@ pub struct Config {
 
 impl Config {
     /// A configuration with defaults for all other fields.
-    #[must_use]
     pub fn new(node: NodeId, data_dir: PathBuf, client: Client) -> Self {
         Self {
             node,

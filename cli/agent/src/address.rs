@@ -173,7 +173,6 @@ fn address_of(endpoint: &Endpoint) -> Result<IpAddr, Error> {
 }
 
 /// This machine's addresses on its default routes, IPv4 first.
-#[must_use]
 pub fn outgoing_addresses() -> Vec<IpAddr> {
     PROBE_TARGETS
         .iter()

@@ -16,7 +16,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The records of all runs whose shim is alive.
 ///
 /// Reads only the platform's own directories, because an application can write anything into its own.
-#[must_use]
 pub fn running(heart: &Path) -> Vec<ProcessRecord> {
     running_where(heart, |_| true)
 }

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The current time on this machine.
-#[must_use]
 pub fn now() -> Timestamp {
     node::tls::wall_clock()
 }

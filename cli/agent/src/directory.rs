@@ -69,19 +69,16 @@ impl LockedDirectory {
     }
 
     /// The absolute path.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// The log file of the roles.
-    #[must_use]
     pub fn log(&self) -> PathBuf {
         self.path.join("pm.log")
     }
 
     /// The directory of one role.
-    #[must_use]
     pub fn role(&self, role: &str) -> PathBuf {
         self.path.join(role)
     }

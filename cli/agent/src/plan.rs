@@ -126,13 +126,11 @@ impl NodePlan {
     }
 
     /// The address at which others reach this node.
-    #[must_use]
     pub fn advertise(&self) -> &Endpoint {
         &self.advertised.advertise
     }
 
     /// The API of this node, as `https://host:port`.
-    #[must_use]
     pub fn api(&self) -> String {
         format!("https://{}", self.advertise())
     }

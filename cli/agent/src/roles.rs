@@ -31,7 +31,6 @@ struct RoleExit {
 
 impl Roles {
     /// Starts without any role.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

@@ -111,7 +111,6 @@ impl NodeSettings {
     }
 
     /// How applications are isolated from each other; `hidden` are paths that none of them may see.
-    #[must_use]
     pub fn sandboxes(&self, hidden: Vec<PathBuf>) -> heart::config::SandboxSettings {
         let defaults = heart::config::SandboxSettings::default();
         let limits = self.default_limits.iter().flatten();

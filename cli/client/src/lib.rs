@@ -30,7 +30,6 @@ use crate::terminal::output::Format;
 const EXIT_USAGE: u8 = 2;
 
 /// Runs the command line of this process.
-#[must_use]
 pub fn main(program: Program) -> ExitCode {
     program.register();
     let words: Vec<OsString> = std::env::args_os().collect();

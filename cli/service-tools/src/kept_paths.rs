@@ -22,7 +22,6 @@ use self::merge::{Replacing, exists, files_below, is_directory, merge};
 use crate::directory::{sync, with_suffix};
 
 /// Runs the step that the arguments name.
-#[must_use]
 pub fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(2).collect();
     let Err(error) = run(&words) else {

@@ -12,7 +12,6 @@ pub struct Backoff {
 
 impl Backoff {
     /// Waiting times from `first` to `longest`.
-    #[must_use]
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self {
             first,
@@ -29,7 +28,6 @@ impl Backoff {
     }
 
     /// The time to wait after this many consecutive failures, for callers that count the failures themselves.
-    #[must_use]
     pub fn wait_after(&self, failures: u32) -> Duration {
         let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
         self.first.saturating_mul(factor).min(self.longest)
@@ -41,7 +39,6 @@ impl Backoff {
     }
 
     /// True if no attempt has failed since the last success.
-    #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.next == self.first
     }

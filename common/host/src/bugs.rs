@@ -47,7 +47,6 @@ pub fn contain<F: Future>(work: F) -> impl Future<Output = io::Result<F::Output>
 }
 
 /// Remembers a contained panic. Returns false for any other.
-#[must_use]
 pub fn record(panic: &PanicHookInfo<'_>) -> bool {
     let is_contained = IS_CONTAINED.get();
     if is_contained {
@@ -61,7 +60,6 @@ pub fn record(panic: &PanicHookInfo<'_>) -> bool {
 }
 
 /// The source line of the last contained panic, if that was recent.
-#[must_use]
 pub fn recent() -> Option<String> {
     let (at, line) = LAST
         .lock()

@@ -4,14 +4,12 @@ use std::io;
 use std::path::Path;
 
 /// The bytes that this user can still write on the disk of a directory, if the system knows.
-#[must_use]
 pub fn free_bytes(directory: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(directory).ok()?;
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 /// The bytes in use on the disk of a directory, if the system knows.
-#[must_use]
 pub fn used_bytes(directory: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(directory).ok()?;
     let blocks = disk.f_blocks.saturating_sub(disk.f_bfree);
@@ -19,7 +17,6 @@ pub fn used_bytes(directory: &Path) -> Option<u64> {
 }
 
 /// True if an error means that the disk or the quota is full.
-#[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

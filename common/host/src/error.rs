@@ -3,7 +3,6 @@
 use std::error::Error;
 
 /// An error with its causes on one line. A cause that the text already contains is not repeated.
-#[must_use]
 pub fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

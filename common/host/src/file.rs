@@ -50,7 +50,6 @@ pub fn create_private(path: &Path) -> io::Result<File> {
 }
 
 /// The options to open a file for writing: a missing file is created, and an existing file keeps its content.
-#[must_use]
 pub fn write_in_place() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false);

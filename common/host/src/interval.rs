@@ -14,13 +14,11 @@ pub struct Interval {
 
 impl Interval {
     /// An interval that tests set by this name.
-    #[must_use]
     pub const fn new(name: &'static str, default: Duration) -> Self {
         Self { name, default }
     }
 
     /// Its length. Only a debug build reads [`INTERVALS_VARIABLE`], so nothing changes it in the program that users get.
-    #[must_use]
     pub fn get(self) -> Duration {
         if !cfg!(debug_assertions) {
             return self.default;

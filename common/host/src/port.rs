@@ -31,7 +31,6 @@ impl Reservation {
     }
 
     /// The reserved address.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -39,14 +38,12 @@ impl Reservation {
 
 /// True if no process listens on `port`. Connections of an earlier listener may remain: most servers can listen
 /// anyway.
-#[must_use]
 pub fn has_no_listener(port: u16) -> bool {
     bind_both_families(port, true).is_ok()
 }
 
 /// True if `port` can be bound on all IPv4 and IPv6 addresses without `SO_REUSEADDR`: no process has bound it, and no
 /// connection of an earlier listener remains.
-#[must_use]
 pub fn is_free(port: u16) -> bool {
     match bind_both_families(port, false) {
         Ok(_) => true,

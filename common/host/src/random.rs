@@ -1,7 +1,6 @@
 //! Random numbers for secrets.
 
 /// A number below `limit`; none if the system has no random numbers. With 64 bits, no number is noticeably more likely.
-#[must_use]
 pub fn random_below(limit: usize) -> Option<usize> {
     let number = getrandom::u64()
         .ok()?

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 
 /// The disk space of all files below a directory, without following links. A file with several names counts once.
-#[must_use]
 pub fn directory_size(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
     /// The unit of `st_blocks`.

@@ -51,7 +51,6 @@ pub fn delay(duration: Duration) -> tokio::time::Sleep {
 }
 
 /// An interval that does not catch up after a stall. Its first tick is immediate.
-#[must_use]
 pub fn ticker(period: Duration) -> Interval {
     let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -62,7 +61,6 @@ pub fn ticker(period: Duration) -> Interval {
 /// instant, because waking an idle process costs more than most checks do.
 ///
 /// The second tick, and the one after a stall, can come sooner than `period`, so this cannot limit a rate.
-#[must_use]
 pub fn aligned_ticker(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(next_aligned_tick(period) - period, period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -70,7 +68,6 @@ pub fn aligned_ticker(period: Duration) -> Interval {
 }
 
 /// The next tick of every [`aligned_ticker`] with this period.
-#[must_use]
 pub fn next_aligned_tick(period: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let (origin, now) = (*ORIGIN, Instant::now());

@@ -10,7 +10,6 @@ pub const BINARY_LINE: &str = "(output that is not text)";
 const UNREADABLE_MIN: usize = 8;
 
 /// `text` without the control characters that a terminal would obey. Line breaks and tabs stay.
-#[must_use]
 pub fn printable(text: &str) -> String {
     text.chars()
         .map(|character| match character {
@@ -22,7 +21,6 @@ pub fn printable(text: &str) -> String {
 }
 
 /// The final state of a line on a terminal, without colors: a carriage return starts the line again.
-#[must_use]
 pub fn render_line(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     let is_unreadable = |part: &str| {

@@ -32,7 +32,6 @@ impl Pattern {
     }
 
     /// True if a line contains the text.
-    #[must_use]
     pub fn matches(&self, line: &[u8]) -> bool {
         self.0.as_ref().is_none_or(|regex| regex.is_match(line))
     }
@@ -82,7 +81,6 @@ pub struct LastLines {
 
 impl LastLines {
     /// Keeps at most `limit` lines, or fewer if they are very long.
-    #[must_use]
     pub fn new(limit: u32) -> Self {
         Self {
             limit: limit as usize,
@@ -122,7 +120,6 @@ impl LastLines {
     }
 
     /// True if a line of this time could still be kept.
-    #[must_use]
     pub fn wants(&self, time: Timestamp) -> bool {
         let oldest = self.lines.values().next();
         self.lines.len() < self.limit || oldest.is_some_and(|oldest| oldest.time <= time)

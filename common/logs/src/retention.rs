@@ -22,14 +22,12 @@ const DISK_PARTS: u64 = 10;
 const RESERVE_MAX_BYTES: u64 = 2 << 30;
 
 /// The bytes that all logs on the disk of this directory may take.
-#[must_use]
 pub fn disk_share(directory: &Path) -> u64 {
     let sizes = host::used_bytes(directory).zip(host::free_bytes(directory));
     sizes.map_or(u64::MAX, |(used, free)| (used + free) / DISK_PARTS)
 }
 
 /// True if logs should not grow on the disk of this directory, because the rest is needed for more important data.
-#[must_use]
 pub fn is_disk_low(directory: &Path) -> bool {
     let reserve = disk_share(directory).min(RESERVE_MAX_BYTES);
     host::free_bytes(directory).is_some_and(|free| free < reserve)

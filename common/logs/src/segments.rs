@@ -37,7 +37,6 @@ pub struct Chunk {
 
 impl Chunk {
     /// The offset of its first byte.
-    #[must_use]
     pub fn start(&self) -> u64 {
         self.next_offset - self.bytes.len() as u64
     }
@@ -61,7 +60,6 @@ pub struct Segment {
 
 impl Segment {
     /// The segment that starts at `start`, whether or not it exists.
-    #[must_use]
     pub fn at(log_directory: &Path, start: u64) -> Self {
         let path = segment_path(log_directory, start);
         Self { start, path }
@@ -182,7 +180,6 @@ pub fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
 }
 
 /// The path of the segment that starts at `start`.
-#[must_use]
 pub fn segment_path(log_directory: &Path, start: u64) -> PathBuf {
     log_directory.join(format!("{PREFIX}{start:020}{SUFFIX}"))
 }

@@ -26,14 +26,12 @@ pub struct StoredLog {
 
 impl StoredLog {
     /// The directory of an instance's log below `root`: `<root>/<application>/<instance>`.
-    #[must_use]
     pub fn path_for(root: &Path, owner: &LogOwner) -> PathBuf {
         let application = root.join(owner.application.to_string());
         application.join(owner.instance.to_string())
     }
 
     /// The log in the directory of an instance that exists; none if its owner has not been written.
-    #[must_use]
     pub fn live(directory: PathBuf, root: &Path) -> Option<Self> {
         let owner = read_owner(&directory)?;
         Some(Self {
@@ -44,7 +42,6 @@ impl StoredLog {
     }
 
     /// The log at a [place](Self::path_for); none if the path is not such a place.
-    #[must_use]
     pub fn at(directory: PathBuf) -> Option<Self> {
         let number = |path: &Path| path.file_name()?.to_str()?.parse().ok();
         let unknown = LogOwner {
@@ -94,7 +91,6 @@ impl StoredLog {
     }
 
     /// The directory in which the log is at this moment.
-    #[must_use]
     pub fn current_directory(&self) -> &Path {
         let moved = self.moves_to.as_ref().filter(|_| !self.directory.is_dir());
         moved.unwrap_or(&self.directory)

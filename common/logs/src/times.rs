@@ -137,7 +137,6 @@ impl TimeWriter {
     }
 
     /// True if the segment should end before more is written at `time`: it is old, or has too many marks.
-    #[must_use]
     pub fn is_due(&self, time: Timestamp) -> bool {
         self.marks.count * MARK_BYTES >= SEGMENT_BYTES
             || self

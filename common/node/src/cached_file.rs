@@ -26,7 +26,6 @@ struct ParsedFile<T> {
 
 impl<T: DeserializeOwned> CachedFile<T> {
     /// Reads nothing yet.
-    #[must_use]
     pub fn new(path: PathBuf) -> Self {
         Self {
             path,

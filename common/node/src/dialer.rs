@@ -84,14 +84,12 @@ struct NodeFiles {
 }
 
 /// The directory of the tunnel, next to that of any role.
-#[must_use]
 pub fn tunnel_directory(role: &Path) -> PathBuf {
     role.with_file_name("tunnel")
 }
 
 impl Dialer {
     /// The dialer of the node that has a role in this directory.
-    #[must_use]
     pub fn for_role(role: &Path) -> Self {
         Self(Some(Arc::new(NodeFiles {
             heart: role.with_file_name("heart"),
@@ -103,7 +101,6 @@ impl Dialer {
     }
 
     /// The current mesh, if the node has one.
-    #[must_use]
     pub fn mesh(&self) -> Option<Arc<Mesh>> {
         self.0.as_ref()?.mesh.get()
     }

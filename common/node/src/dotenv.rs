@@ -220,7 +220,6 @@ fn expand(value: &str, known: &BTreeMap<String, String>) -> String {
 }
 
 /// False for a value that libraries read differently, however it is quoted.
-#[must_use]
 pub fn is_portable(value: &str) -> bool {
     if needs_double_quotes(value) {
         return !value.contains(['"', '\\', '$', '`']);
@@ -234,7 +233,6 @@ fn needs_double_quotes(value: &str) -> bool {
 }
 
 /// Formats variables so that [`parse`] reads back the same values, as do libraries if they are [portable](is_portable).
-#[must_use]
 pub fn write<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let is_plain = |value: &str| {
         let allowed =

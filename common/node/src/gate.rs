@@ -17,7 +17,6 @@ pub struct Gate {
 
 impl Gate {
     /// Accepts tokens with this SHA-256 hash, in hexadecimal. Without a hash, only pacemakers have access.
-    #[must_use]
     pub fn new(token_hashes: Vec<String>) -> Self {
         Self {
             token_hashes: token_hashes.into(),
@@ -25,7 +24,6 @@ impl Gate {
     }
 
     /// True if a request is allowed; `peer` is the identity in its certificate.
-    #[must_use]
     pub fn admits(&self, peer: Option<&PeerIdentity>, headers: &HeaderMap) -> bool {
         peer.is_some_and(|peer| peer.is_pacemaker_at(wall_clock())) || self.has_valid_token(headers)
     }

@@ -6,7 +6,6 @@ use common::id::HostPattern;
 use reqwest::Url;
 
 /// A hostname or wildcard. The text may have a scheme, capital letters, a trailing dot, or non-ASCII letters.
-#[must_use]
 pub fn read(text: &str) -> Option<HostPattern> {
     let text = text.trim();
     let wildcard = text.strip_prefix("*.");

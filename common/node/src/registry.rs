@@ -76,7 +76,6 @@ common::debug_fields!(RemoteImage, reference);
 
 impl RemoteImage {
     /// The registry that is asked for it.
-    #[must_use]
     pub fn registry(&self) -> &str {
         self.reference.resolve_registry()
     }
@@ -125,7 +124,6 @@ impl RemoteImage {
     }
 
     /// The name of an image without its registry and its tag, as webhooks have it.
-    #[must_use]
     pub fn repository(name: &str) -> Option<String> {
         Some(name.parse::<Reference>().ok()?.repository().to_owned())
     }
@@ -325,7 +323,6 @@ impl RemoteImage {
 }
 
 /// The size of a layer or a configuration in bytes.
-#[must_use]
 pub fn blob_size(blob: &OciDescriptor) -> u64 {
     u64::try_from(blob.size).unwrap_or(u64::MAX)
 }

@@ -46,7 +46,6 @@ pub enum SignedFor<'a> {
 
 impl RuleKey {
     /// Derives the key.
-    #[must_use]
     pub fn new(secret: &Secret) -> Self {
         Self(hmac::Key::new(
             hmac::HMAC_SHA256,
@@ -55,13 +54,11 @@ impl RuleKey {
     }
 
     /// The signature of a text.
-    #[must_use]
     pub fn signature(&self, purpose: SignedFor<'_>, text: &str) -> String {
         URL_SAFE_NO_PAD.encode(hmac::sign(&self.0, &json(&(purpose, text))))
     }
 
     /// Compares a signature in constant time.
-    #[must_use]
     pub fn verifies(&self, purpose: SignedFor<'_>, text: &str, signature: &str) -> bool {
         constant_time::verify_slices_are_equal(
             self.signature(purpose, text).as_bytes(),
@@ -71,14 +68,12 @@ impl RuleKey {
     }
 
     /// A value with its signature, in characters that URLs and cookies allow.
-    #[must_use]
     pub fn sign(&self, purpose: SignedFor<'_>, value: &impl Serialize) -> String {
         let text = URL_SAFE_NO_PAD.encode(json(value));
         format!("{text}.{}", self.signature(purpose, &text))
     }
 
     /// The value in a result of [`sign`](Self::sign); none if it was signed for another purpose, or not at all.
-    #[must_use]
     pub fn read<T: DeserializeOwned>(&self, purpose: SignedFor<'_>, signed: &str) -> Option<T> {
         let (text, _) = signed
             .split_once('.')

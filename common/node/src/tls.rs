@@ -85,13 +85,11 @@ pub struct PeerIdentity {
 
 impl PeerIdentity {
     /// True if the certificate has expired at `now`, because connections may outlive it, or a wrong clock.
-    #[must_use]
     pub fn is_expired_at(&self, now: Timestamp) -> bool {
         self.expires <= now
     }
 
     /// True if the certificate allows its node to be a pacemaker at `now`. The handshake has checked the cluster.
-    #[must_use]
     pub fn is_pacemaker_at(&self, now: Timestamp) -> bool {
         self.roles.contains(&Role::Pacemaker) && !self.is_expired_at(now)
     }
@@ -168,37 +166,31 @@ impl Tls {
     }
 
     /// The node's identity.
-    #[must_use]
     pub fn identity(&self) -> Arc<NodeIdentity> {
         Arc::clone(&self.active.borrow().identity)
     }
 
     /// When the certificate expires.
-    #[must_use]
     pub fn expires(&self) -> Timestamp {
         self.active.borrow().expires
     }
 
     /// A number that increases with each replacement.
-    #[must_use]
     pub fn generation(&self) -> u64 {
         self.active.borrow().generation
     }
 
     /// When to renew the certificate: after half of its lifetime.
-    #[must_use]
     pub fn renew_at(&self) -> Timestamp {
         self.active.borrow().renew_at
     }
 
     /// The configuration of a server. Clients may present a certificate; see [`peer_identity`].
-    #[must_use]
     pub fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)
     }
 
     /// The configuration of a client. It presents this node's certificate, and accepts only the expected servers.
-    #[must_use]
     pub fn client_config(&self, expected: ExpectedPeer) -> Arc<ClientConfig> {
         let cluster = self.identity().cluster.clone();
         let verifier = ServerVerifier::new(self.roots.clone(), Some(cluster), expected);
@@ -262,7 +254,6 @@ impl ResolvesClientCert for CertificateResolver {
 /// The identity in the client's certificate; none if it presented none.
 ///
 /// The handshake has checked the chain and the cluster, but not the expiry.
-#[must_use]
 pub fn peer_identity(connection: &ServerConnection) -> Option<PeerIdentity> {
     let certificate = connection.peer_certificates()?.first()?;
     let read = certificate::read(certificate).ok()?;
@@ -293,7 +284,6 @@ pub fn pinned_config(authority: &str) -> Result<ClientConfig, TlsError> {
 }
 
 /// A client configuration for unencrypted connections.
-#[must_use]
 pub fn no_trust_config() -> ClientConfig {
     ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -328,7 +318,6 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// The time of this machine's clock, against which certificates are checked.
-#[must_use]
 pub fn wall_clock() -> Timestamp {
     let elapsed = std::time::SystemTime::now()
         .duration_since(std::time::SystemTime::UNIX_EPOCH)

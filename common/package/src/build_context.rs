@@ -18,7 +18,6 @@ pub struct BuildContext {
 
 impl BuildContext {
     /// Finds the `patterns` of a Dockerfile's `COPY` and `ADD` in `directory`. The build reports what is missing.
-    #[must_use]
     pub fn read(source: &Path, directory: &str, dockerfile: &str, patterns: &[String]) -> Self {
         let mut ignore_file = clean(&format!("{dockerfile}.dockerignore"));
         if !source.join(&ignore_file).exists() {
@@ -45,7 +44,6 @@ impl BuildContext {
     }
 
     /// True if a path is in the directory, and `.dockerignore` does not exclude it.
-    #[must_use]
     pub fn contains(&self, path: &Path) -> bool {
         let is_directory = self.source.join(path).is_dir();
         let is_excluded = self.dockerignore.verdict(path, is_directory) == Verdict::Ignored;

@@ -157,7 +157,6 @@ impl Contents {
     }
 
     /// True if it has an entry at this path, or a link on the way.
-    #[must_use]
     pub fn has(&self, path: &Path) -> bool {
         let mut entries = &self.entries;
         for name in path.iter().filter(|name| *name != ".") {
@@ -202,13 +201,11 @@ impl Contents {
     }
 
     /// The paths that were left out only because of `.gitignore`, without the contents of directories.
-    #[must_use]
     pub fn hidden_by_gitignore(&self) -> &[PathBuf] {
         &self.hidden
     }
 
     /// The size of the uncompressed archive.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -14,7 +14,6 @@ use super::pack::NO_TIME;
 
 /// The time for files that have none. It is the same on every node, and later for a later version, so that browsers
 /// that ask for changes get them.
-#[must_use]
 pub fn time_of_deployment(subject: &Subject) -> SystemTime {
     let now = SystemTime::now();
     subject.deployed.map_or(now, |deployed| {

@@ -90,7 +90,6 @@ pub enum PackError {
 
 impl PackError {
     /// True if packing less would help.
-    #[must_use]
     pub fn exceeds_limit(&self) -> bool {
         match self {
             Self::Read { .. } | Self::Write { .. } | Self::Pattern { .. } => false,

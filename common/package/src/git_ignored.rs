@@ -37,7 +37,6 @@ struct Totals {
 
 impl Contents {
     /// Large files and directories that git ignores, which users often deploy by accident. The largest come first.
-    #[must_use]
     pub fn git_ignored(&self) -> Vec<GitIgnored> {
         find(&self.directory, &self.entries)
     }

@@ -31,7 +31,6 @@ pub enum Reason {
 
 impl SkippedFile {
     /// Lists them in one sentence, with the paths of the first ones; `None` if there are none.
-    #[must_use]
     pub fn notice(all: &[Self]) -> Option<String> {
         /// More names would not help users.
         const LISTED_MAX: usize = 5;

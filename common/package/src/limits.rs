@@ -58,7 +58,6 @@ impl Limits {
     }
 
     /// The limits for all layers of an image together.
-    #[must_use]
     pub fn image() -> Self {
         Self {
             entries: IMAGE_ENTRIES,

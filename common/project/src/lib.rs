@@ -190,7 +190,6 @@ pub struct DetectedProject {
 
 impl DetectedProject {
     /// The conclusions as sentences.
-    #[must_use]
     pub fn reasons(&self) -> Vec<String> {
         let conclusions = self
             .plan
@@ -200,7 +199,6 @@ impl DetectedProject {
     }
 
     /// The warnings and the notices as sentences.
-    #[must_use]
     pub fn notices(&self) -> Vec<String> {
         let others = self
             .plan

@@ -152,7 +152,6 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
 }
 
 /// The manifest for an image of a registry, which listens on `port` if that is given.
-#[must_use]
 pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedProject {
     let mut draft = Draft::new(name);
     let mut process = draft::Process::new(

@@ -469,7 +469,6 @@ impl ServiceView {
     }
 
     /// The best copy of each kind in each location.
-    #[must_use]
     pub fn best_copies(&self) -> Vec<&DataCopy> {
         let mut best: Vec<&DataCopy> = Vec::new();
         for copy in &self.copies {
@@ -484,7 +483,6 @@ impl ServiceView {
     }
 
     /// True for a directory on storage that all nodes mount.
-    #[must_use]
     pub fn is_shared_directory(&self) -> bool {
         let kind = self.kind.as_ref();
         kind.is_some_and(|kind| kind.as_str() == FILESYSTEM && *kind != self.plugin)
@@ -625,7 +623,6 @@ pub struct InstanceView {
 impl ApplicationView {
     /// True for the current version, and for newer ones that are being deployed or failed to start. Without a current
     /// version, true for the newest. These are the versions whose logs people look for first.
-    #[must_use]
     pub fn is_shown(&self, version: &VersionView) -> bool {
         let number = version.number;
         match self.current {
@@ -641,7 +638,6 @@ impl ApplicationView {
 
     /// The last removed instances of each type that have no successor: the type was stopped or scaled to 0, or their
     /// version failed to start. Returns at most `per_type` for each type, newest last.
-    #[must_use]
     pub fn last_gone(&self, per_type: usize) -> Vec<&GoneInstance> {
         let shown = || self.versions.iter().filter(|one| self.is_shown(one));
         let has_instance = |name: &InstanceTypeName| {

@@ -154,13 +154,11 @@ pub struct TestRestore {
 
 impl TestRestore {
     /// True if the archive was recovered, instead of a backup.
-    #[must_use]
     pub const fn is_of_archive(&self) -> bool {
         self.backup == 0
     }
 
     /// The result as a sentence without a period: `test restore succeeded 6 hours ago, in 41 s (backup 3: 2 files)`.
-    #[must_use]
     pub fn describe(&self, now: Timestamp) -> String {
         let what = match self.depth {
             TestDepth::Schema => "test restore of the schema",
@@ -196,7 +194,6 @@ pub enum FileConsistency {
 
 impl FileConsistency {
     /// A sentence for users.
-    #[must_use]
     pub fn describe(&self) -> String {
         match self {
             Self::Frozen(time) => format!(

@@ -145,13 +145,11 @@ pub struct AdoptRequest {
 impl UnknownBackup {
     /// True unless it is clearly older than a backup of the cluster. An object is written before it is recorded, and its
     /// time is that of another clock.
-    #[must_use]
     pub fn may_follow(&self, cluster_backup: Timestamp) -> bool {
         self.at.after(Span::seconds(60)) > cluster_backup
     }
 
     /// True for a whole backup of this service. The names of an archive's parts begin with `0-`.
-    #[must_use]
     pub fn is_backup_of(&self, workspace: &str, application: &str, service: &ServiceName) -> bool {
         let name = self
             .object

@@ -11,7 +11,6 @@ use crate::id::{ApplicationName, WorkspaceStub};
 use crate::plan::PlanItem;
 
 /// The path of the dry run of a change. An older pacemaker would ignore a header or a query, and make the change.
-#[must_use]
 pub fn dry_run_path(path: &str) -> String {
     path.replacen("/v1/", "/v1-dry-run/", 1)
 }
@@ -32,7 +31,6 @@ pub struct DryRun {
 }
 
 /// The ID of a comparison. Of the notes on files and requests, only the risks count: their sizes change all the time.
-#[must_use]
 pub fn comparison_id(comparison: &[Difference]) -> Digest {
     let effects = comparison.iter().filter_map(|effect| {
         if effect.part == Part::Other {
@@ -137,7 +135,6 @@ pub enum Risk {
 
 impl Difference {
     /// True if a user at a terminal should agree first.
-    #[must_use]
     pub fn needs_consent(&self) -> bool {
         self.risk.is_some_and(|risk| risk != Risk::RequestsWait)
     }

@@ -44,7 +44,6 @@ impl Condition {
     ];
 
     /// True for a state that no user has asked for.
-    #[must_use]
     pub const fn is_problem(self) -> bool {
         matches!(self, Self::FailingRequests | Self::Slow | Self::Down)
     }
@@ -107,13 +106,11 @@ pub struct PageResponse {
 
 impl PageResponse {
     /// True for a page or a redirect.
-    #[must_use]
     pub fn works(&self) -> bool {
         self.status.is_some_and(|status| status < 400)
     }
 
     /// True for what routers count as an error.
-    #[must_use]
     pub fn is_error(&self) -> bool {
         self.status.is_none_or(|status| status >= 500)
     }

@@ -151,7 +151,6 @@ pub struct CronView {
 
 impl CronView {
     /// The name of the cron in the API: `TYPE/NAME`.
-    #[must_use]
     pub fn key(&self) -> String {
         format!("{}/{}", self.instance_type, self.name)
     }
@@ -238,7 +237,6 @@ pub enum CronRunState {
 
 impl CronRunState {
     /// True if the run has finished and nothing will change any more.
-    #[must_use]
     pub fn is_final(self) -> bool {
         match self {
             Self::Waiting | Self::Running | Self::Backoff => false,

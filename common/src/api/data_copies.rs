@@ -40,19 +40,16 @@ pub enum CopyKind {
 
 impl DataCopy {
     /// True if it is still there after the loss of this node.
-    #[must_use]
     pub fn survives(&self, node: NodeId) -> bool {
         self.nodes != [node]
     }
 
     /// True if it can be restored.
-    #[must_use]
     pub const fn is_stored(&self) -> bool {
         matches!(self.kind, CopyKind::Archive | CopyKind::Backup)
     }
 
     /// `the archive`, `backup 3`.
-    #[must_use]
     pub fn name(&self) -> String {
         match self.kind {
             CopyKind::Live => "the live data".to_owned(),
@@ -63,13 +60,11 @@ impl DataCopy {
     }
 
     /// The name with the time of its data.
-    #[must_use]
     pub fn dated_name(&self) -> String {
         self.name() + &self.at.map(|at| format!(" from {at}")).unwrap_or_default()
     }
 
     /// Its location, its test, and the losses that it survives.
-    #[must_use]
     pub fn describe(&self) -> String {
         let test = match self.is_proven {
             Some(true) => ", proven",

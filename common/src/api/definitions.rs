@@ -169,7 +169,6 @@ pub enum Stopped {
 
 impl Stopped {
     /// The state in words.
-    #[must_use]
     pub const fn describe(self) -> &'static str {
         match self {
             Self::All => "stopped",

@@ -45,14 +45,12 @@ pub struct DiskFill {
 
 impl DiskFill {
     /// The used share of the disk, in percent.
-    #[must_use]
     pub fn percent(self) -> u64 {
         let size = self.used.saturating_add(self.free);
         self.used.saturating_mul(100).checked_div(size).unwrap_or(0)
     }
 
     /// The bytes beyond [`NEARLY_FULL_PERCENT`].
-    #[must_use]
     pub fn excess(self) -> u64 {
         let size = self.used.saturating_add(self.free);
         let allowed = (size / 100).saturating_mul(NEARLY_FULL_PERCENT);
@@ -157,7 +155,6 @@ pub struct ApplicationDisk {
 
 impl ApplicationDisk {
     /// The bytes of each kind, in the order in which tables show them.
-    #[must_use]
     pub const fn sizes(&self) -> [u64; 8] {
         [
             self.data,
@@ -172,7 +169,6 @@ impl ApplicationDisk {
     }
 
     /// All its bytes.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.sizes().into_iter().fold(0, u64::saturating_add)
     }

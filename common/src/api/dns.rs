@@ -61,7 +61,6 @@ pub enum DnsProvider {
 
 impl DnsProvider {
     /// The provider's name, as in `pm domain cert dns`.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Cloudflare {} => "cloudflare",

@@ -81,7 +81,6 @@ pub enum Method {
 
 impl Method {
     /// The name of the method in HTTP.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Head => "HEAD",
@@ -207,13 +206,11 @@ pub struct WatchQuery {
 
 impl WatchQuery {
     /// Waits for a generation newer than `after`.
-    #[must_use]
     pub const fn after(after: Generation) -> Self {
         Self { after, wait: None }
     }
 
     /// Asks for the current state without waiting.
-    #[must_use]
     pub const fn at_once() -> Self {
         Self {
             after: Generation(0),
@@ -252,31 +249,26 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
     }
 
     /// An endpoint that reads something; for viewers.
-    #[must_use]
     pub const fn get(path: &'static str, action: &'static str, summary: &'static str) -> Self {
         Self::new(Method::Get, path, action, summary)
     }
 
     /// An endpoint that checks whether something exists; for viewers.
-    #[must_use]
     pub const fn head(path: &'static str, action: &'static str, summary: &'static str) -> Self {
         Self::new(Method::Head, path, action, summary)
     }
 
     /// An endpoint that does something; for administrators.
-    #[must_use]
     pub const fn post(path: &'static str, action: &'static str, summary: &'static str) -> Self {
         Self::new(Method::Post, path, action, summary)
     }
 
     /// An endpoint that sets a state; for administrators.
-    #[must_use]
     pub const fn put(path: &'static str, action: &'static str, summary: &'static str) -> Self {
         Self::new(Method::Put, path, action, summary)
     }
 
     /// An endpoint that deletes something; for administrators.
-    #[must_use]
     pub const fn delete(path: &'static str, action: &'static str, summary: &'static str) -> Self {
         Self::new(Method::Delete, path, action, summary)
     }
@@ -422,7 +414,6 @@ impl<T: fmt::Display, U: fmt::Display, V: fmt::Display> Names for (T, U, V) {
 
 impl<P: Names, Q, B, A> Endpoint<P, Q, B, A> {
     /// The path with its parameters filled in.
-    #[must_use]
     pub fn path_to(&self, names: &P) -> String {
         let mut values = names.values().into_iter();
         let parts = self.path.split('/').map(|part| {

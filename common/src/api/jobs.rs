@@ -80,7 +80,6 @@ pub struct JobFilter {
 
 impl JobFilter {
     /// Selects the newest jobs of an application.
-    #[must_use]
     pub fn newest(application: ApplicationId, limit: u64) -> Self {
         Self {
             application: Some(application),

@@ -76,13 +76,11 @@ pub struct LogSearch {
 
 impl LogSearch {
     /// True if a time is between `since` and `until`.
-    #[must_use]
     pub fn covers(&self, time: Timestamp) -> bool {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time < until)
     }
 
     /// True if the lines of this instance and type are wanted.
-    #[must_use]
     pub fn selects(&self, instance: Option<InstanceId>, name: Option<&InstanceTypeName>) -> bool {
         (self.instance.is_none() || self.instance == instance)
             && (self.instance_type.is_none() || self.instance_type.as_ref() == name)
@@ -140,13 +138,11 @@ pub type LinePosition = (Timestamp, Option<InstanceId>, Option<u64>);
 
 impl LogLine {
     /// The key by which lines are merged.
-    #[must_use]
     pub const fn position(&self) -> LinePosition {
         (self.time, self.instance, self.offset)
     }
 
     /// The writer of the line: `web.7`, or `router`.
-    #[must_use]
     pub fn source(&self) -> String {
         match (&self.request, &self.instance_type, self.instance) {
             (Some(_), _, _) | (None, _, None) => "router".to_owned(),
@@ -225,14 +221,12 @@ pub struct LogTimes(pub Vec<(u64, Timestamp)>);
 
 impl LogTimes {
     /// The time at which the byte at `offset` was written; none if there are no times.
-    #[must_use]
     pub fn at(&self, offset: u64) -> Option<Timestamp> {
         let later = self.0.partition_point(|(from, _)| *from <= offset);
         self.0.get(later.saturating_sub(1)).map(|(_, time)| *time)
     }
 
     /// Reads the form that [`Display`](fmt::Display) writes, up to the first invalid pair.
-    #[must_use]
     pub fn parse(text: &str) -> Self {
         let times = text
             .split(',')

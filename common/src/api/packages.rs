@@ -158,7 +158,6 @@ pub struct RecipeChunk {
 
 impl Recipe {
     /// Assembles `wanted` from the parts of `known` wherever possible.
-    #[must_use]
     pub fn of(known: &SourceView, wanted: &[Part]) -> Self {
         let mut offsets = BTreeMap::new();
         let mut end: u64 = 0;
@@ -186,14 +185,12 @@ impl Recipe {
     }
 
     /// The size of the assembled package in bytes.
-    #[must_use]
     pub fn length(&self) -> u64 {
         let lengths = self.pieces.iter().map(|piece| piece.length);
         lengths.fold(0, u64::saturating_add)
     }
 
     /// The number of new bytes to send.
-    #[must_use]
     pub fn sent(&self) -> u64 {
         let new = self.pieces.iter().filter(|piece| piece.at.is_none());
         new.map(|piece| piece.length).fold(0, u64::saturating_add)

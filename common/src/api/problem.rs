@@ -25,7 +25,6 @@ pub struct Problem {
 
 impl Problem {
     /// A problem that is not about the faults of a manifest.
-    #[must_use]
     pub fn new(status: u16, code: &str, title: &str, detail: impl Into<String>) -> Self {
         Self {
             status,
@@ -37,7 +36,6 @@ impl Problem {
     }
 
     /// The text to show to a user: the detail, or the title if there is none.
-    #[must_use]
     pub fn message(&self) -> &str {
         if self.detail.is_empty() {
             &self.title
@@ -58,7 +56,6 @@ macro_rules! codes {
 
         impl ProblemCode {
             /// The code as it is sent.
-            #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)+

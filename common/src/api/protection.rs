@@ -154,14 +154,12 @@ pub struct ReturnPoint {
 
 impl ReturnPoint {
     /// The smallest command that undoes what came after it. `application` is the name as it is typed.
-    #[must_use]
     pub fn undo_command(&self, application: &str) -> String {
         let flag = if self.is_setting { " --no-data" } else { "" };
         format!("pm protect {application} --restore {}{flag}", self.number)
     }
 
     /// The effects of restoring its data, as sentences.
-    #[must_use]
     pub fn describe_rewind(&self) -> Vec<String> {
         let rewound = (!self.services.is_empty()).then(|| {
             let (names, time) = (quoted(self.services.keys()), self.data_at.unwrap_or(self.at));

@@ -58,7 +58,6 @@ pub struct ArchiveView {
 
 impl ArchiveView {
     /// True if the present moment can be recovered later.
-    #[must_use]
     pub fn reaches_now(&self) -> bool {
         self.failure.is_none()
             && self
@@ -82,7 +81,6 @@ pub struct RecoveryWindow {
 
 impl RecoveryWindow {
     /// True if this time can be recovered, provided that it is in the past.
-    #[must_use]
     pub fn contains(&self, time: Timestamp) -> bool {
         self.from <= time && (self.is_open || time <= self.until)
     }

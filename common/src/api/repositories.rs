@@ -176,7 +176,6 @@ pub struct FetchView {
 
 impl FetchView {
     /// The reason why the commit was not deployed, also if an older program has recorded it.
-    #[must_use]
     pub fn error(&self) -> Option<FetchError> {
         let older = || self.failure.as_deref().map(FetchError::from_older_text);
         self.error.clone().or_else(older)

@@ -144,7 +144,6 @@ pub struct RunEnd {
 
 impl RunEnd {
     /// An end without an exit code, with the reason.
-    #[must_use]
     pub fn failed(message: impl Into<String>) -> Self {
         Self {
             code: None,

@@ -244,7 +244,6 @@ pub struct FailingBackup {
 impl FailingBackup {
     /// The warning for users, with the command that makes a backup. `application` is the name with its options, as
     /// typed in that command.
-    #[must_use]
     pub fn describe(&self, application: &str, now: Timestamp) -> String {
         let Self {
             service,
@@ -315,19 +314,16 @@ pub struct CopyView {
 
 impl BackupView {
     /// The time of its data.
-    #[must_use]
     pub fn data_time(&self) -> Timestamp {
         self.data_at.unwrap_or(self.at)
     }
 
     /// True for data that a restore or an import replaced.
-    #[must_use]
     pub fn is_replaced_data(&self) -> bool {
         self.expires.is_some() && self.occasion.is_none() && self.copy.is_none()
     }
 
     /// Its origin: `scheduled`, `by laura`, `before an import`.
-    #[must_use]
     pub fn origin(&self) -> String {
         if let Some(copy) = &self.copy {
             return format!("the copy `{}`", copy.name);
@@ -381,7 +377,6 @@ pub struct BackupPlan {
 
 impl BackupPlan {
     /// Converts hours to a time span.
-    #[must_use]
     pub fn span(hours: u32) -> Span {
         Span::seconds(u64::from(hours).saturating_mul(3_600))
     }

@@ -150,7 +150,6 @@ pub struct SettingView {
 
 impl SettingView {
     /// The service that it comes from. Pacemakers before protocol version 6 name that only in `source`.
-    #[must_use]
     pub fn service_name(&self) -> Option<&str> {
         let released = || self.source.as_deref()?.strip_prefix("service ");
         self.service
@@ -159,7 +158,6 @@ impl SettingView {
             .or_else(released)
     }
     /// The variable's source, and whether a setting among `all` overrides it.
-    #[must_use]
     pub fn describe_source(&self, all: &[Self]) -> String {
         let overrides = |one: &Self| {
             one.source.is_none()
@@ -176,7 +174,6 @@ impl SettingView {
 
 /// A warning for each service that settings override, with the command that undoes it. `application` is the name with
 /// its options, as typed in that command.
-#[must_use]
 pub fn describe_overrides(
     overrides: &BTreeMap<VariableName, ServiceName>,
     application: &str,

@@ -71,7 +71,6 @@ pub struct StandbyView {
 
 impl StandbyView {
     /// True if it has a complete copy.
-    #[must_use]
     pub const fn has_copy(&self) -> bool {
         self.is_in_sync || self.at.is_some()
     }
@@ -103,7 +102,6 @@ pub struct DatabaseActivity {
 
 impl DatabaseActivity {
     /// The facts that may explain slow requests: first the present, then the statistics.
-    #[must_use]
     pub fn findings(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let (open, limit) = (self.connections, self.connections_max);
@@ -144,7 +142,6 @@ pub struct QueryCost {
 
 impl QueryCost {
     /// Describes the cost, for example `6s (20 × 300ms)`.
-    #[must_use]
     pub fn describe(&self) -> String {
         let mean = latency(self.total.0.saturating_mul(1000) / self.calls.max(1));
         format!("{} ({} × {mean})", self.total.rounded(), self.calls)
@@ -171,7 +168,6 @@ pub struct TableUsage {
 
 impl TableUsage {
     /// Describes its size, and says if it may lack an index.
-    #[must_use]
     pub fn describe(&self) -> String {
         let size = format!("{}, about {} rows", ByteSize(self.bytes), self.rows);
         match self.full_scans {
@@ -198,7 +194,6 @@ pub struct SlowSession {
 
 impl SlowSession {
     /// Describes the session, for example `process 12 has waited for a lock of process 9 for 3 s`.
-    #[must_use]
     pub fn describe(&self) -> String {
         let blockers: Vec<String> = self.blocked_by.iter().map(ToString::to_string).collect();
         let action = if !blockers.is_empty() {

@@ -204,7 +204,6 @@ pub struct ProviderView {
 }
 
 /// The claim that lists the groups at most providers.
-#[must_use]
 pub fn default_claim() -> String {
     "groups".to_owned()
 }

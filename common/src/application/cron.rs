@@ -68,7 +68,6 @@ pub enum CronMethod {
 
 impl CronMethod {
     /// The name of the method in HTTP.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Get => "GET",

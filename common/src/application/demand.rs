@@ -9,7 +9,6 @@ use crate::time::Span;
 pub const SLEEP_MIN: Span = Span::seconds(5);
 
 /// The time for which a router relies on a heart's promise that an instance is awake. Hearts add it to `sleep`.
-#[must_use]
 pub fn renewal(sleep: Span) -> Span {
     Span(sleep.0 / 10).clamp(Span::seconds(1), Span::seconds(10))
 }
@@ -37,7 +36,6 @@ pub struct ScaleSpec {
 
 impl ScaleSpec {
     /// The nearest quantity in the range.
-    #[must_use]
     pub fn clamp_quantity(&self, quantity: u32) -> u32 {
         quantity.max(self.min).min(self.max)
     }

@@ -63,7 +63,6 @@ pub enum Capability {
 
 impl Capability {
     /// The version that stands for it.
-    #[must_use]
     pub const fn version(self) -> &'static str {
         match self {
             Self::Images => "1",
@@ -78,7 +77,6 @@ impl Capability {
     }
 
     /// Its requirements, to complete "a node needs …".
-    #[must_use]
     pub const fn needs(self) -> &'static str {
         match self {
             Self::Images | Self::Compose => "a newer `pm`",
@@ -157,7 +155,6 @@ pub enum ImageSource {
 
 impl ImageSource {
     /// The name of its directory in a package. Stored packages depend on how it is computed.
-    #[must_use]
     pub fn key(&self) -> String {
         let text = match self {
             Self::Registry { reference, .. } => serde_json::json!([reference]),
@@ -176,7 +173,6 @@ impl ImageSource {
     }
 
     /// Its name in a registry, and its digest once it is pinned.
-    #[must_use]
     pub fn in_registry(&self) -> Option<(&str, Option<&str>)> {
         match self {
             Self::Registry { reference, digest } => Some((reference, digest.as_deref())),
@@ -185,7 +181,6 @@ impl ImageSource {
     }
 
     /// True for a Dockerfile.
-    #[must_use]
     pub const fn is_built(&self) -> bool {
         matches!(self, Self::Dockerfile { .. })
     }
@@ -211,7 +206,6 @@ impl fmt::Display for ImageSource {
 
 impl RuntimeSpec {
     /// Its image, if it runs one.
-    #[must_use]
     pub fn image(&self) -> Option<&ImageSpec> {
         match &self.program {
             Program::Image(image) => Some(image),
@@ -225,7 +219,6 @@ impl RuntimeSpec {
 
 impl InstanceTypeSpec {
     /// True if its instances get their own network, on nodes that support that.
-    #[must_use]
     pub fn wants_network(&self) -> bool {
         self.runtime.image().is_some()
             || self.sandbox.port.is_some()
@@ -233,7 +226,6 @@ impl InstanceTypeSpec {
     }
 
     /// The name of its image in a registry.
-    #[must_use]
     pub fn image_reference(&self) -> Option<&str> {
         Some(self.runtime.image()?.source.in_registry()?.0)
     }
@@ -291,7 +283,6 @@ impl VersionSpec {
     }
 
     /// The images that its build pulls or builds, each once.
-    #[must_use]
     pub fn image_sources(&self) -> BTreeSet<&ImageSource> {
         self.images().map(|image| &image.source).collect()
     }

@@ -190,13 +190,11 @@ impl KeptPath {
     }
 
     /// True for a path in an image.
-    #[must_use]
     pub fn is_in_image(&self) -> bool {
         self.0.starts_with('/')
     }
 
     /// True for a file with the name of an SQLite database.
-    #[must_use]
     pub fn is_database(&self) -> bool {
         SQLITE_EXTENSIONS
             .iter()
@@ -204,7 +202,6 @@ impl KeptPath {
     }
 
     /// The feature that a cluster needs to keep it.
-    #[must_use]
     pub fn feature(&self) -> Feature {
         if self.0.ends_with(FILE_MARK) {
             Feature::FoundData
@@ -218,38 +215,32 @@ impl KeptPath {
     }
 
     /// The path from the top of the package or image.
-    #[must_use]
     pub fn relative(&self) -> &Path {
         Path::new(self.0.trim_end_matches(FILE_MARK).trim_matches('/'))
     }
 
     /// The path without a slash at its end.
-    #[must_use]
     pub fn path(&self) -> &Path {
         Path::new(self.0.trim_end_matches(FILE_MARK).trim_end_matches('/'))
     }
 
     /// True if it is created as a directory when nothing exists there: it ends with a slash, or has no extension
     /// and is not known to be a file.
-    #[must_use]
     pub fn is_directory(&self) -> bool {
         self.0.ends_with('/') || self.path().extension().is_none() && !self.0.ends_with(FILE_MARK)
     }
 
     /// True if `other` is this path, or is below it.
-    #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.path().starts_with(self.path())
     }
 
     /// True if a volume at this path would hide `kept`, because that is a file of an image below it.
-    #[must_use]
     pub fn hides(&self, kept: &Self) -> bool {
         kept.is_in_image() && !kept.is_directory() && self.covers(kept) && !kept.covers(self)
     }
 
     /// True if one of `kept` covers this path.
-    #[must_use]
     pub fn is_in(&self, kept: &[Self]) -> bool {
         kept.iter().any(|one| one.covers(self))
     }
@@ -278,14 +269,12 @@ impl<'de> Deserialize<'de> for KeptPath {
 }
 
 /// Lists paths for a message: "`data`, `db.sqlite3`".
-#[must_use]
 pub fn describe(paths: &[KeptPath]) -> String {
     let items: Vec<String> = paths.iter().map(|path| format!("`{path}`")).collect();
     items.join(", ")
 }
 
 /// The notice about paths that are kept because a node has found data there.
-#[must_use]
 pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
     let paths = describe(paths);
     if instead_of.is_empty() {
@@ -300,7 +289,6 @@ pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
 
 impl VersionSpec {
     /// True if its manifest was concluded with the second generation of rules or a later one, by `pm deploy` or by `pm init`.
-    #[must_use]
     pub fn has_current_plan(&self) -> bool {
         let mut types = self.instance_types.iter();
         types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| is_observed(plan)))
@@ -320,7 +308,6 @@ impl VersionSpec {
     }
 
     /// The paths that a node has found, without those that are already kept, or cannot be.
-    #[must_use]
     pub fn unkept_among(&self, found: &BTreeSet<String>) -> Vec<KeptPath> {
         let paths = found.iter().filter_map(|text| {
             let in_image = text
@@ -332,7 +319,6 @@ impl VersionSpec {
     }
 
     /// True if a kept path or a volume covers the `path` of some [`UnkeptFiles`].
-    #[must_use]
     pub fn persists(&self, written: &str) -> bool {
         let written = Path::new(written);
         if written.is_absolute() {

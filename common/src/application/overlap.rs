@@ -21,7 +21,6 @@ pub enum Overlap {
 
 impl VersionSpec {
     /// True if its releases overlap only because it keeps nothing but uploads.
-    #[must_use]
     pub fn overlaps_on_uploads(&self) -> bool {
         self.instance_types
             .iter()
@@ -53,14 +52,12 @@ impl VersionSpec {
     }
 
     /// True if visitors get nothing from it until the old release has stopped.
-    #[must_use]
     pub fn starts_at_handover(&self) -> bool {
         let types = || self.instance_types.iter();
         types().all(|one| one.exclusive) || types().any(|one| one.exclusive && one.is_public())
     }
 
     /// The cost of its kept files, for notices.
-    #[must_use]
     pub fn cost_notice(&self) -> &'static str {
         if self.starts_at_handover() {
             COST_NOTICE

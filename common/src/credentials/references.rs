@@ -52,13 +52,11 @@ fn references(value: &str) -> impl Iterator<Item = Reference<'_>> {
 }
 
 /// True if a value contains a reference.
-#[must_use]
 pub fn has_reference(value: &str) -> bool {
     references(value).next().is_some()
 }
 
 /// Describes the first unknown service or key that a value refers to, with the known names.
-#[must_use]
 pub fn describe_unknown(value: &str, services: &ServiceCredentials) -> Option<String> {
     references(value).find_map(|reference| {
         let Reference::Credential { service, key } = reference else {
@@ -151,7 +149,6 @@ fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<Str
 }
 
 /// True if a value looks like a secret, and that secret is more than a reference.
-#[must_use]
 pub fn reveals_secret(name: &str, value: &str) -> bool {
     let is_literal = |text: &String| {
         !has_reference(value) || value.contains(text.as_str()) && !text.contains("${{")

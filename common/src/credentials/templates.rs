@@ -106,7 +106,6 @@ fn set_filled<'a>(
 }
 
 /// True if a process gets no credentials but those in its own variables.
-#[must_use]
 pub fn hides_services(env: &BTreeMap<String, String>) -> bool {
     env.contains_key(ONLY_OWN)
 }

@@ -61,7 +61,6 @@ impl Zone {
     }
 
     /// UTC, which has no clock changes.
-    #[must_use]
     pub fn utc() -> Self {
         Self {
             name: "UTC".to_owned(),
@@ -70,13 +69,11 @@ impl Zone {
     }
 
     /// The name as spelled in the database.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.name
     }
 
     /// False if another release accepted the zone, but this one does not know it.
-    #[must_use]
     pub fn is_known(&self) -> bool {
         self.time_zone.is_some()
     }
@@ -91,13 +88,11 @@ impl Zone {
     }
 
     /// The local time of an instant with its offset from UTC, in the format of RFC 3339.
-    #[must_use]
     pub fn rfc3339(&self, time: Timestamp) -> String {
         self.local(time, "%Y-%m-%dT%H:%M:%S%:z")
     }
 
     /// The local time of an instant in a readable format, such as `Fri 2026-11-20 14:05 +01:00`.
-    #[must_use]
     pub fn describe(&self, time: Timestamp) -> String {
         self.local(time, "%a %Y-%m-%d %H:%M %:z")
     }

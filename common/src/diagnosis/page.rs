@@ -12,7 +12,6 @@ pub struct PageLinks {
 }
 
 /// Reads the references of an HTML page. Those in comments and inside of scripts do not count.
-#[must_use]
 pub fn page_links(page: &str) -> PageLinks {
     let tags = pattern!(r"(?is)<!--.*?-->|<(script)\b([^>]*)>.*?</script|<(link|base)\b([^>]*)>");
     let [href, src, rel] = ["href", "src", "rel"].map(|name| {

@@ -9,7 +9,6 @@ impl Forge {
     pub const ALL: [Self; 3] = [Self::Gitea, Self::GitLab, Self::GitHub];
 
     /// The kind of a well-known host.
-    #[must_use]
     pub fn of_host(repository: &str) -> Option<Self> {
         match origin_of(repository)?.1.to_ascii_lowercase().as_str() {
             "github.com" => Some(Self::GitHub),
@@ -19,7 +18,6 @@ impl Forge {
     }
 
     /// The URL of a repository in the API; none for an SSH address.
-    #[must_use]
     pub fn api_of(self, repository: &str) -> Option<String> {
         let ((scheme, host), path) = (origin_of(repository)?, path_of(repository));
         Some(match self {
@@ -45,7 +43,6 @@ impl Forge {
     }
 
     /// The header for a token, and the text that precedes the token in it.
-    #[must_use]
     pub const fn authorization(self) -> (&'static str, &'static str) {
         match self {
             Self::GitHub => ("authorization", "Bearer "),
@@ -55,7 +52,6 @@ impl Forge {
     }
 
     /// The list of a commit's latest statuses: the path below the repository, and the pointer to the entries.
-    #[must_use]
     pub fn statuses_list(self, commit: &str) -> (String, &'static str) {
         match self {
             Self::GitHub | Self::Gitea => (format!("commits/{commit}/status"), "/statuses"),
@@ -64,7 +60,6 @@ impl Forge {
     }
 
     /// The list of a commit's workflow runs or pipelines, in the form of [`Self::statuses_list`].
-    #[must_use]
     pub fn runs_list(self, commit: &str) -> Option<(String, &'static str)> {
         match self {
             Self::GitHub => Some((format!("actions/runs?head_sha={commit}"), "/workflow_runs")),
@@ -74,7 +69,6 @@ impl Forge {
     }
 
     /// The permissions that a token needs to read checks, as the forge names them.
-    #[must_use]
     pub const fn permissions_for_checks(self) -> &'static str {
         match self {
             Self::GitHub => "`repo`, or read access to Contents, Actions and Commit statuses",
@@ -84,7 +78,6 @@ impl Forge {
     }
 
     /// The body that creates a webhook for pushes and pull requests.
-    #[must_use]
     pub fn new_hook(self, url: &str, secret: &str) -> Value {
         let (config, events) = (
             json!({ "url": url, "content_type": "json", "secret": secret }),
@@ -104,7 +97,6 @@ impl Forge {
     }
 
     /// The ID of a listed webhook, if it has this URL.
-    #[must_use]
     pub fn hook_id(self, hook: &Value, url: &str) -> Option<u64> {
         let own = match self {
             Self::GitHub | Self::Gitea => hook.pointer("/config/url")?,

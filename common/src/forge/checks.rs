@@ -21,7 +21,6 @@ pub struct Checks {
 
 impl Checks {
     /// Sums up the runs and jobs of a commit, without those that were replaced.
-    #[must_use]
     pub fn from_lists(runs: &[Value], mut jobs: Vec<Value>) -> Self {
         let mut checks = Self::default();
         for run in runs {
@@ -47,7 +46,6 @@ impl Checks {
     }
 
     /// True if a check has failed, or has not ended.
-    #[must_use]
     pub fn hold_back(&self) -> bool {
         !self.failed.is_empty() || !self.pending.is_empty()
     }

@@ -53,7 +53,6 @@ pub struct Candidate<'a> {
 }
 
 /// Decides whether a commit may go live without a person.
-#[must_use]
 pub fn decide(commit: &Candidate<'_>) -> Verdict {
     let is_earlier = match commit.previous {
         Some(Verdict::Deploy) => return Verdict::Deploy,

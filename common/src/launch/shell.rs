@@ -52,7 +52,6 @@ const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
 const PORT_VARIABLES: [&str; 2] = ["PORT", "PM_PORT"];
 
 /// The shell syntax in a command: each effect once, in the order of the words.
-#[must_use]
 pub fn find_shell_syntax(launch_command: &str) -> Vec<ShellSyntax> {
     // A command that cannot be split is reported separately.
     let words = tokenize(launch_command).unwrap_or_default();

@@ -35,7 +35,6 @@ pub const EXTENSIONS: &[&str] = &[
 ];
 
 /// The Debian package with an extension for a major version of PostgreSQL. None if it is not one of [`EXTENSIONS`].
-#[must_use]
 pub fn package(extension: &str, major: u32) -> Option<String> {
     let suffix = match extension {
         "pgrouting" => "-pgrouting",

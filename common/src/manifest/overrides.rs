@@ -51,7 +51,6 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
 }
 
 /// The values that a type has for the usual keys, for people to read. Keys without a value are left out.
-#[must_use]
 pub fn values_of(spec: &InstanceTypeSpec) -> BTreeMap<String, String> {
     fn text(value: Option<impl ToString>) -> Option<String> {
         value.map(|value| value.to_string())

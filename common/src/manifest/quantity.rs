@@ -18,7 +18,6 @@ const MEMORY_MAX_BYTES: u64 = 16 << 40;
 pub const PIDS_MAX: u32 = 1_000_000;
 
 /// Parses `500ms`, `30s`, `5m`, `1h`, `1.5s`, `90d`, `1y`, or a plain number of seconds.
-#[must_use]
 pub fn span(text: &str) -> Option<Span> {
     let digits_end = text
         .find(|character: char| !character.is_ascii_digit() && character != '.')
@@ -45,13 +44,11 @@ pub(super) fn span_within(text: &str, min_ms: u64, max_ms: u64) -> bool {
 }
 
 /// True for `512M`, `1G`, `1GiB`, or a plain number of bytes. Units are powers of 1024.
-#[must_use]
 pub fn is_memory(text: &str) -> bool {
     memory_bytes(text).is_some_and(|bytes| (MEMORY_MIN_BYTES..=MEMORY_MAX_BYTES).contains(&bytes))
 }
 
 /// Converts a size that [`is_memory`] accepts to bytes.
-#[must_use]
 pub fn memory_bytes(text: &str) -> Option<u64> {
     let digits_end = text
         .find(|character: char| !character.is_ascii_digit())
@@ -69,13 +66,11 @@ pub fn memory_bytes(text: &str) -> Option<u64> {
 }
 
 /// True for a number of cores with at most three decimals.
-#[must_use]
 pub fn is_cpu(text: &str) -> bool {
     thousandths(text).is_some_and(|cores| (10..=1_024_000).contains(&cores))
 }
 
 /// Converts a number that [`is_cpu`] accepts to thousandths of a core.
-#[must_use]
 pub fn cpu_milli(text: &str) -> Option<u32> {
     u32::try_from(thousandths(text)?).ok()
 }

@@ -14,7 +14,6 @@ const SHOWN_CHARACTERS: usize = 120;
 /// assert!(rendered.contains("manifest.yml:3:1: instance: unknown key `instance`; did you mean `instances`?"));
 /// assert!(rendered.contains("3 | instance: []\n    | ^"));
 /// ```
-#[must_use]
 pub fn render_faults(file: &str, text: &str, faults: &[Fault]) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let mut result = String::new();

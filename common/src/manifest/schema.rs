@@ -11,7 +11,6 @@ use super::rule::Rule;
 use super::shape::{Key, List, Parameters, Plugin, Shape, Table, UnknownPlugins};
 
 /// The schema of a manifest.
-#[must_use]
 pub fn schema() -> Value {
     let mut schema = table(&ROOT);
     schema.insert(

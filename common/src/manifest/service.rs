@@ -103,7 +103,6 @@ pub struct ClientPrograms {
 }
 
 /// The name of the database next to `live` into which the order with this number loads data.
-#[must_use]
 pub fn staging_database(live: &str, task_number: u64) -> String {
     format!("{live}_new_{task_number}")
 }
@@ -131,7 +130,6 @@ pub struct Server {
 
 impl Server {
     /// True if programs of one version read the data of another. Versions are numbers with dots, such as `15.5`.
-    #[must_use]
     pub fn reads(&self, programs: &str, data: &str) -> bool {
         let numbers = |version: &str| {
             let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
@@ -188,7 +186,6 @@ pub(super) const SERVICES: &[KnownPlugin] = &[
 ];
 
 /// The credentials of a directory service.
-#[must_use]
 pub fn directory_credentials(name: &ServiceName) -> serde_json::Map<String, serde_json::Value> {
     let directory = format!("{DIRECTORIES}/{name}");
     serde_json::Map::from_iter([
@@ -210,19 +207,16 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// The kind of service with this name.
-#[must_use]
 pub fn kind(plugin: &str) -> Option<&'static ServiceKind> {
     KINDS.iter().find(|kind| kind.plugin == plugin)
 }
 
 /// The kind of database with this name.
-#[must_use]
 pub fn database(plugin: &str) -> Option<&'static DatabaseKind> {
     kind(plugin)?.database.as_ref()
 }
 
 /// What the provider of a service copies.
-#[must_use]
 pub fn exported_data(plugin: &str) -> ExportedData {
     database(plugin).map_or(ExportedData::Nothing, |database| database.exported_data)
 }
@@ -234,13 +228,11 @@ pub fn servers() -> impl Iterator<Item = &'static Server> {
 }
 
 /// The managed server for a service, if there is one.
-#[must_use]
 pub fn server(plugin: &str) -> Option<&'static Server> {
     servers().find(|server| server.managed == plugin || server.shared == plugin)
 }
 
 /// True for a service whose managed server runs from an image.
-#[must_use]
 pub fn runs_in_image(plugin: &str) -> bool {
     server(plugin).is_some_and(|server| server.runtime == IMAGE)
 }

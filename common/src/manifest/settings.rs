@@ -43,7 +43,6 @@ pub enum SettingValue {
 
 impl Setting {
     /// Creates a fault at the position of the value.
-    #[must_use]
     pub fn fault(&self, message: impl Into<String>) -> Fault {
         Fault {
             line: self.line,

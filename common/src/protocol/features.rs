@@ -21,7 +21,6 @@ macro_rules! features {
             const VERSIONS: &[u32] = &[$($(Self::$name.since().0,)*)+];
 
             /// The first protocol version that has it.
-            #[must_use]
             pub const fn since(self) -> ProtocolVersion {
                 match self {
                     $($(Self::$name => ProtocolVersion($version),)*)+
@@ -196,7 +195,6 @@ features! {
 
 impl Feature {
     /// The feature that came last.
-    #[must_use]
     pub fn newest(features: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
         let features = features.into_iter().flatten();
         features.max_by_key(|feature| feature.since())

@@ -4,7 +4,6 @@
 pub const MIN_BYTES: u64 = 1 << 10;
 
 /// True for a `Content-Type` that compresses well.
-#[must_use]
 pub fn compresses_well(content_type: &str) -> bool {
     let kind = content_type
         .split(';')

@@ -76,26 +76,22 @@ impl Redirect {
     }
 
     /// True if the client is sent to the target.
-    #[must_use]
     pub fn is_redirect(&self) -> bool {
         (300..400).contains(&self.status)
     }
 
     /// True if the target ends with the rest of the request's path.
-    #[must_use]
     pub fn ends_with_splat(&self) -> bool {
         self.to.ends_with(":splat")
     }
 
     /// True if the line keeps matching its own targets, like `/help/* /help/v2/:splat`.
-    #[must_use]
     pub fn is_endless(&self) -> bool {
         let follow = |to: String, _| self.substitute(&names(local_path(&to)?));
         self.is_redirect() && (0..HOPS_MAX).try_fold(self.to.clone(), follow).is_some()
     }
 
     /// The target for the decoded names of a path; none if they do not match, or would be redirected forever.
-    #[must_use]
     pub fn target(&self, names: &[String]) -> Option<String> {
         let target = self.substitute(names)?;
         let has_arrived = |to: &str| {
@@ -142,7 +138,6 @@ fn local_path(target: &str) -> Option<&str> {
 }
 
 /// Puts the path at which a site is mounted before a target on that site.
-#[must_use]
 pub fn with_prefix(prefix: &str, target: &str) -> String {
     let prefix = local_path(target)
         .and_then(|_| local_path(prefix))
@@ -151,7 +146,6 @@ pub fn with_prefix(prefix: &str, target: &str) -> String {
 }
 
 /// Adds the query of a request to a target that has none.
-#[must_use]
 pub fn with_query(target: &str, query: Option<&str>) -> String {
     match (
         query.filter(|_| !target.contains('?')),

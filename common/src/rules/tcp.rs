@@ -76,7 +76,6 @@ impl TcpService {
 }
 
 /// The key of a port in the routing table.
-#[must_use]
 pub fn route_name(port: u16) -> String {
     format!("{ROUTE_PREFIX}{port}")
 }

@@ -64,7 +64,6 @@ const WORD_MAX_LETTERS: usize = 20;
 const NUMBER_MAX_DIGITS: usize = 13;
 
 /// True for the name of a secret, such as `DB_PASSWORD` or `apiKey`.
-#[must_use]
 pub fn is_secret_name(name: &str) -> bool {
     let words = split_words(name);
     let is_metadata = words
@@ -79,7 +78,6 @@ pub fn is_secret_name(name: &str) -> bool {
 }
 
 /// The texts of a secret variable that must not appear in logs: its lines, and any passwords in them.
-#[must_use]
 pub fn texts_to_mask(name: &str, value: &str) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
     match serde_json::from_str(value) {

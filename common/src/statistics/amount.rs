@@ -65,7 +65,6 @@ impl Machine {
     }
 
     /// The average processor use, in thousandths of a core.
-    #[must_use]
     pub fn cpu_milli(&self) -> u64 {
         let used = self.cpu_ms.saturating_mul(1000);
         used.checked_div(self.known.0).unwrap_or(0)

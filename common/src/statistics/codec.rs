@@ -217,7 +217,6 @@ fn read_metrics(bytes: &mut &[u8], flags: u64) -> Result<PeriodMetrics, DecodeEr
 
 impl Record {
     /// Encodes the response of a node.
-    #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![FORMAT];
         for size in [self.cores_milli, self.memory_size, self.disk_size] {

@@ -11,7 +11,6 @@ const PARTS_POWER: u32 = 2;
 pub const BUCKETS: usize = 82;
 
 /// The bucket for a latency in microseconds; less than [`BUCKETS`].
-#[must_use]
 pub fn bucket(us: u64) -> usize {
     let Some(power) = us.checked_ilog2().filter(|power| *power >= FIRST_POWER) else {
         return 0;
@@ -49,7 +48,6 @@ pub struct Latency {
 
 impl Latency {
     /// Creates a histogram from counts by bucket.
-    #[must_use]
     pub fn new(mut counts: Vec<u64>) -> Self {
         counts.truncate(BUCKETS);
         let length = counts.iter().rposition(|count| *count > 0);
@@ -58,13 +56,11 @@ impl Latency {
     }
 
     /// The counts by bucket, without empty buckets at the end.
-    #[must_use]
     pub fn counts(&self) -> &[u64] {
         &self.counts
     }
 
     /// The total number of requests.
-    #[must_use]
     pub fn requests(&self) -> u64 {
         let counts = self.counts.iter();
         counts.fold(0, |sum, count| sum.saturating_add(*count))
@@ -81,7 +77,6 @@ impl Latency {
     }
 
     /// A percentile of the latency in microseconds; none without requests.
-    #[must_use]
     pub fn percentile(&self, percent: u64) -> Option<u64> {
         let requests = self.requests();
         let rank = requests.saturating_mul(percent).div_ceil(100).max(1);

@@ -22,7 +22,6 @@ pub struct Subject {
 
 impl Subject {
     /// An application as a whole.
-    #[must_use]
     pub fn of(application: ApplicationId) -> Self {
         Self {
             application,

@@ -29,7 +29,6 @@ pub struct Window {
 impl Window {
     /// The steps for a query. If metrics are not kept in the requested form, the nearest available one is used, and
     /// the response states which one that is.
-    #[must_use]
     pub fn of(query: &StatisticsQuery, now: Timestamp) -> Self {
         let last = query.last.unwrap_or(LAST).clamp(1, STATISTICS_MAX_SECONDS);
         let finest = last.div_ceil(POINTS_MAX);
@@ -71,34 +70,29 @@ impl Window {
     }
 
     /// The end of the last step.
-    #[must_use]
     pub fn until(&self) -> u64 {
         self.from
             .saturating_add(self.step.saturating_mul(self.count))
     }
 
     /// The number of the step that contains a second.
-    #[must_use]
     pub fn step_of(&self, second: u64) -> Option<u64> {
         let index = second.checked_sub(self.from)?.checked_div(self.step)?;
         (index < self.count).then_some(index)
     }
 
     /// The start of a step.
-    #[must_use]
     pub fn step_start(&self, index: u64) -> u64 {
         self.from.saturating_add(self.step.saturating_mul(index))
     }
 
     /// How long a response stays valid.
-    #[must_use]
     pub fn shift_interval(&self) -> Span {
         let interval = self.step.checked_div(MINUTE).unwrap_or(1);
         Span::seconds(interval.clamp(1, MINUTE))
     }
 
     /// The `last` seconds in steps of `step` seconds, adjusted as in [`of`](Self::of).
-    #[must_use]
     pub fn recent(last: u64, step: u64, now: Timestamp) -> Self {
         let query = StatisticsQuery {
             last: Some(last),
@@ -111,7 +105,6 @@ impl Window {
 
 impl Question {
     /// The steps of the query.
-    #[must_use]
     pub fn window(&self) -> Window {
         Window {
             from: self.from,

@@ -7,7 +7,6 @@ use crate::time::Timestamp;
 impl Tool {
     /// The best of the `available` versions for a request. If the request names a patch release that is not among them,
     /// that is the nearest newer one of its series, or else the nearest older one.
-    #[must_use]
     pub fn choose<'a>(&self, request: &ToolSpec, available: &'a [Vec<u32>]) -> Option<&'a [u32]> {
         let default = self.default_series.map(numbers);
         let preferred = request.series.as_deref().map(numbers);
@@ -51,7 +50,6 @@ impl Tool {
     }
 
     /// The newest patch release after a version that its request allows.
-    #[must_use]
     pub fn newer(&self, wanted: &str, version: &[u32], available: &[Vec<u32>]) -> Option<String> {
         let patches = available
             .iter()
@@ -61,7 +59,6 @@ impl Tool {
     }
 
     /// The lines that tell a user about a chosen version: first the choice, then any warnings.
-    #[must_use]
     pub fn explain(&self, wanted: &str, version: &[u32], now: Timestamp) -> Vec<String> {
         let (chosen, series) = (
             format!("{} {}", self.title, dotted(version)),

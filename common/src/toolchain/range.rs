@@ -6,27 +6,23 @@ const OPERATORS: [&str; 12] = [
 ];
 
 /// The numbers of a version, up to the first wildcard: `20.x` is `[20]`.
-#[must_use]
 pub fn numbers(text: &str) -> Vec<u32> {
     let parts = text.trim_start_matches('v').split(['.', '-', '+', '@']);
     parts.map_while(|part| part.parse().ok()).collect()
 }
 
 /// The numbers of a release; none for a preview such as `3.15.0rc2`.
-#[must_use]
 pub fn release(text: &str) -> Option<Vec<u32>> {
     text.split('.').map(|part| part.parse().ok()).collect()
 }
 
 /// A version as text.
-#[must_use]
 pub fn dotted(numbers: &[u32]) -> String {
     let parts: Vec<String> = numbers.iter().map(u32::to_string).collect();
     parts.join(".")
 }
 
 /// True for text that can be a version or a range.
-#[must_use]
 pub fn is_valid(range: &str) -> bool {
     /// Room for a dozen alternatives.
     const LENGTH_MAX: usize = 200;
@@ -45,7 +41,6 @@ pub enum Tilde {
 }
 
 /// True if a version is within a range.
-#[must_use]
 pub fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
     let mut alternatives = range.split('|').filter(|one| !one.trim().is_empty());
     alternatives.any(|alternative| {

@@ -156,31 +156,26 @@ pub const TOOLS: &[Tool] = &[
 
 impl Tool {
     /// The tool with a name.
-    #[must_use]
     pub fn find(name: &str) -> Option<&'static Self> {
         TOOLS.iter().find(|tool| tool.name == name)
     }
 
     /// The tool that provides a runtime.
-    #[must_use]
     pub fn of_runtime(plugin: &str) -> Option<&'static Self> {
         TOOLS.iter().find(|tool| tool.runtime == Some(plugin))
     }
 
     /// Its place in [`TOOLS`].
-    #[must_use]
     pub fn rank(name: &str) -> Option<usize> {
         TOOLS.iter().position(|tool| tool.name == name)
     }
 
     /// The series of a version.
-    #[must_use]
     pub fn series<'a>(&self, version: &'a [u32]) -> &'a [u32] {
         version.get(..self.series_length).unwrap_or(version)
     }
 
     /// True if a version is within a range, as the tool's own package manager reads it.
-    #[must_use]
     pub fn allows(&self, wanted: &str, version: &[u32]) -> bool {
         let tilde = if self.name == "php" {
             Tilde::LastMayGrow
@@ -191,7 +186,6 @@ impl Tool {
     }
 
     /// True if a version no longer gets fixes. Series that are newer than the table count as supported.
-    #[must_use]
     pub fn has_ended(&self, version: &[u32], now: Timestamp) -> bool {
         let series = self.series(version);
         let mut later = self

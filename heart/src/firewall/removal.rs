@@ -28,7 +28,6 @@ pub fn remove_firewall_rules() -> io::Result<()> {
 }
 
 /// Whether the heart with this directory has turned forwarding on since the machine's boot: for IPv4, and for IPv6.
-#[must_use]
 pub fn has_enabled_forwarding(heart: &Path) -> [bool; 2] {
     let record = Directories::new(heart.to_owned()).forwarding_record();
     ["", "v6"].map(|suffix| {

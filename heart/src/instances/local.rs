@@ -168,7 +168,6 @@ pub enum Condition {
 
 impl Condition {
     /// The process, if there is one.
-    #[must_use]
     pub const fn process(&self) -> Option<&ProcessRecord> {
         match self {
             Self::Idle => None,
@@ -219,7 +218,6 @@ pub struct LocalBuild {
 
 impl Entry {
     /// The entry of an instance that has nothing on disk yet.
-    #[must_use]
     pub fn new(assigned: &AssignedInstance, boot_id: &str) -> Self {
         Self {
             package: assigned.package.clone(),
@@ -245,7 +243,6 @@ impl Entry {
 
 impl LocalInstance {
     /// An instance without a process or a task.
-    #[must_use]
     pub const fn idle(entry: Entry) -> Self {
         Self {
             entry,
@@ -264,7 +261,6 @@ impl LocalInstance {
     }
 
     /// Why it is not running, or will not be running once its process has been stopped.
-    #[must_use]
     pub const fn failure(&self) -> Option<&Failure> {
         match &self.condition {
             Condition::Failing { failure, .. }
@@ -283,7 +279,6 @@ impl LocalInstance {
     }
 
     /// True if its process is being stopped only to start again immediately on another port.
-    #[must_use]
     pub fn tries_another_port(&self) -> bool {
         let is_taken = self
             .failure()
@@ -292,13 +287,11 @@ impl LocalInstance {
     }
 
     /// True if it may be tried again now.
-    #[must_use]
     pub fn is_due(&self, now: Moment) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
     }
 
     /// True if its directory may be deleted now.
-    #[must_use]
     pub fn is_removable(&self, now: Moment) -> bool {
         self.retry_removal_at.is_none_or(|at| at <= now)
     }
@@ -306,7 +299,6 @@ impl LocalInstance {
 
 impl Local {
     /// The next time at which the plan may change without an event.
-    #[must_use]
     pub fn next_deadline(&self, now: Moment) -> Option<Moment> {
         self.instances
             .values()

@@ -52,7 +52,6 @@ enum DesiredState {
 }
 
 /// Lists what to do, ordered by ID, first for instances and then for builds.
-#[must_use]
 pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAction> {
     let assigned: BTreeMap<InstanceId, &AssignedInstance> = assignment
         .instances
@@ -67,7 +66,6 @@ pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAct
 }
 
 /// When the heart itself kills a process that is told to end at `now`.
-#[must_use]
 pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Moment) -> Moment {
     let is_exclusive = assignment
         .instances

@@ -17,7 +17,6 @@ impl Moment {
     }
 
     /// The time since `earlier`; zero if it is in the future.
-    #[must_use]
     pub const fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
     }
@@ -29,7 +28,6 @@ pub struct BootTime(pub u64);
 
 impl BootTime {
     /// The present.
-    #[must_use]
     pub fn now() -> Self {
         let now = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);

@@ -206,7 +206,6 @@ impl Directories {
 ///
 /// Only the platform writes there; records anywhere else are an application's own files. Unreadable directories are
 /// skipped.
-#[must_use]
 pub fn run_directories(data_dir: &Path) -> Vec<PathBuf> {
     let directories = Directories::new(data_dir.to_owned());
     let mut found: Vec<PathBuf> = [directories.instances(), directories.builds()]

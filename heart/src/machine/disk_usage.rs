@@ -10,14 +10,12 @@ use serde_json::Value;
 use super::directories::{Directories, WorkDirectory};
 
 /// The usage of a directory's disk; empty if the system does not say.
-#[must_use]
 pub fn disk_fill(directory: &Path) -> DiskFill {
     let used_and_free = host::used_bytes(directory).zip(host::free_bytes(directory));
     used_and_free.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free })
 }
 
 /// The parts of a heart's data directory that belong to applications, with their bytes. Blocks.
-#[must_use]
 pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
     let directories = Directories::new(data_dir.to_owned());
     let mut parts = Vec::new();

@@ -13,7 +13,6 @@ use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, netlink};
 const OLDEST: [u32; 2] = [5, 12];
 
 /// The reason why this machine's kernel cannot isolate applications, if it is too old.
-#[must_use]
 pub fn too_old() -> Option<String> {
     describe_if_old(&rustix::system::uname().release().to_string_lossy())
 }

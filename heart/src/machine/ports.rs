@@ -32,7 +32,6 @@ impl Ports {
     ///
     /// The order of use is not kept across restarts of the heart. Instead, the port after the highest taken one comes
     /// first: if the range fills slowly, it was used longest ago.
-    #[must_use]
     pub fn new(range: &RangeInclusive<u16>, taken: &[u16]) -> Self {
         let (first, last) = (*range.start(), *range.end());
         let start = taken

@@ -48,7 +48,6 @@ impl ProcessIdentity {
     }
 
     /// True while this process is running. Zombies, and other processes with the same PID, do not count.
-    #[must_use]
     pub fn is_alive(&self) -> bool {
         boot_id().is_ok_and(|boot| boot == self.boot_id)
             && ProcessStat::read(self.pid)

@@ -79,7 +79,6 @@ pub(crate) use tree::EXIT_TIMEOUT;
 ///
 /// Returns when the spawner has exited; in a shim, when everything in the application has ended. Fails if no record
 /// could be written, or if standard input is not a spawner's.
-#[must_use]
 pub fn main() -> ExitCode {
     if std::env::args_os()
         .nth(2)

@@ -16,7 +16,6 @@ const VERB: &str = "server";
 pub(crate) const SERVER_PREFIX: &str = "paasmaker.server.";
 
 /// True if the run in this directory is a managed server. Blocks.
-#[must_use]
 pub fn is_managed_server(run_directory: &Path) -> bool {
     StoredSpecification::read(run_directory)
         .is_ok_and(|stored| stored.specification.is_managed_server())

@@ -82,7 +82,6 @@ struct ServerSettings {
 }
 
 /// Executes the server that the arguments name, or runs a task on its data.
-#[must_use]
 pub fn main() -> ExitCode {
     let words: Vec<String> = env::args_os()
         .skip(2)

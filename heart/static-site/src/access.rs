@@ -124,7 +124,6 @@ impl Access {
 }
 
 /// The access rules in `.htaccess` files below a directory that cannot be evaluated, with a sentence for each line.
-#[must_use]
 pub fn unsupported_rules(directory: &Path) -> Vec<String> {
     let mut walk = WalkBuilder::new(directory);
     walk.standard_filters(false).sort_by_file_name(Ord::cmp);

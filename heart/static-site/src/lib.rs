@@ -151,7 +151,6 @@ pub enum Error {
 /// serves on `PM_PORT` until SIGTERM.
 ///
 /// An error is the last line of the output, where the instance's log shows it.
-#[must_use]
 pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(2).collect();
     let Some(site) = site(&arguments) else {

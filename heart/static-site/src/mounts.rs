@@ -20,7 +20,6 @@ use super::{Error, Site};
 pub(super) const OPTION: &str = "--mount";
 
 /// The command that serves these directories.
-#[must_use]
 pub fn mount_arguments(pm: &Path, directories: &BTreeMap<String, String>) -> Vec<String> {
     let start = [&*pm.to_string_lossy(), "static", "--root", "."].map(str::to_owned);
     let mounts = directories

@@ -45,7 +45,6 @@ impl NamespaceCluster {
     }
 
     /// The configuration directory of the administrator's `pm`.
-    #[must_use]
     pub fn logins(&self) -> PathBuf {
         self.directory().join("config")
     }

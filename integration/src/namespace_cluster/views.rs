@@ -69,7 +69,6 @@ impl NamespaceCluster {
     }
 
     /// All pacemakers except these.
-    #[must_use]
     pub fn pacemakers_except(&self, excluded: &[u8]) -> Vec<u8> {
         let mut found = self.with_role("pacemaker");
         found.retain(|machine| !excluded.contains(machine));

@@ -70,7 +70,6 @@ impl Disk {
     }
 
     /// The disk's contents, as this process can see them.
-    #[must_use]
     pub fn seen_by(&self, process: u32) -> PathBuf {
         seen_by(process, &self.directory)
     }

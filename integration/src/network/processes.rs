@@ -22,13 +22,11 @@ pub struct ProcessHandle {
 
 impl ProcessHandle {
     /// The process ID.
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.id
     }
 
     /// The command line, with spaces between the arguments; empty if the process has exited.
-    #[must_use]
     pub fn command_line(&self) -> String {
         let text = std::fs::read(format!("/proc/{}/cmdline", self.id)).unwrap_or_default();
         let words: Vec<_> = text

@@ -15,7 +15,6 @@ const FIRST_PORTS: [Range<u16>; 2] = [10_000..20_000 - WIDTH, 24_000..32_768 - W
 ///
 /// # Panics
 /// If no port is free.
-#[must_use]
 pub fn reserved_address() -> SocketAddr {
     let reservation = host::port::Reservation::new((Ipv4Addr::LOCALHOST, 0).into());
     Box::leak(Box::new(reservation.expect("a port is free"))).address()
@@ -54,7 +53,6 @@ impl PortRange {
     }
 
     /// The ports.
-    #[must_use]
     pub fn ports(&self) -> RangeInclusive<u16> {
         self.ports.clone()
     }

@@ -24,7 +24,6 @@ pub fn require(needs: &[Need]) {
 
 impl Need {
     /// True if this machine has it.
-    #[must_use]
     pub fn is_met(&self) -> bool {
         (self.find)().is_some()
     }

@@ -14,7 +14,6 @@ pub struct SmallDisk {
 
 impl SmallDisk {
     /// Mounts one on a temporary directory.
-    #[must_use]
     pub fn new(bytes: usize) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let mut disk = Self::mount(directory.path(), bytes);
@@ -23,7 +22,6 @@ impl SmallDisk {
     }
 
     /// Mounts one on an existing directory.
-    #[must_use]
     pub fn mount(path: &Path, bytes: usize) -> Self {
         mount_tmpfs(path, bytes, MsFlags::empty());
         Self {
@@ -33,7 +31,6 @@ impl SmallDisk {
     }
 
     /// The mount point.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }

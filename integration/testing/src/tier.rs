@@ -16,7 +16,6 @@ pub enum Tier {
 
 impl Tier {
     /// The tier of this run.
-    #[must_use]
     pub fn current() -> Self {
         match env::var("NEXTEST_PROFILE").as_deref() {
             Ok("all") => Self::All,
@@ -30,7 +29,6 @@ impl Tier {
 ///
 /// # Panics
 /// If that variable is not a number.
-#[must_use]
 pub fn rounds<T: From<u16>>(default: u16, all: u16, soak: u16) -> T {
     T::from(match (env::var("PM_TEST_ROUNDS"), Tier::current()) {
         (Ok(text), _) => text.parse().expect("PM_TEST_ROUNDS is a number"),

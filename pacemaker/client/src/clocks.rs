@@ -23,7 +23,6 @@ pub struct Comparison {
 
 impl Comparison {
     /// Starts a measurement.
-    #[must_use]
     pub fn begin() -> Self {
         Self {
             sent_at: Instant::now(),
@@ -33,7 +32,6 @@ impl Comparison {
 
     /// How many milliseconds this machine's clock is ahead of one that has just answered with `remote_time`. None if the
     /// answer took too long.
-    #[must_use]
     pub fn ahead_of(self, remote_time: Timestamp) -> Option<i64> {
         self.ahead_after(self.sent_at.elapsed(), remote_time)
     }

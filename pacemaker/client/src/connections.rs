@@ -41,7 +41,6 @@ struct Pools {
 
 impl Connections {
     /// Uses this identity, or no encryption without one. Does not connect yet.
-    #[must_use]
     pub fn new(tls: Option<&Tls>) -> Self {
         Self {
             tls: tls.cloned(),
@@ -57,7 +56,6 @@ impl Connections {
     }
 
     /// The dialer for connections to instances.
-    #[must_use]
     pub const fn dialer(&self) -> &Dialer {
         &self.dialer
     }
@@ -71,7 +69,6 @@ impl Connections {
     }
 
     /// True if both ends present certificates, so that no token is needed.
-    #[must_use]
     pub fn is_tls(&self) -> bool {
         self.tls.is_some()
     }

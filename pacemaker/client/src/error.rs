@@ -64,7 +64,6 @@ pub enum Error {
 
 impl Error {
     /// The problem document, if the pacemaker refused.
-    #[must_use]
     pub fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Refused { problem, .. } => Some(problem),
@@ -79,14 +78,12 @@ impl Error {
     /// True if the cluster says that the node sending the request was removed. This is final: the log assigns node
     /// numbers in order and never again, so a pacemaker that lags behind still knows the node, or does not know it
     /// yet, and answers something else.
-    #[must_use]
     pub fn is_removal(&self) -> bool {
         self.problem()
             .is_some_and(|problem| problem.code == ProblemCode::NodeRemoved)
     }
 
     /// The HTTP status, if the pacemaker refused.
-    #[must_use]
     pub fn status(&self) -> Option<u16> {
         self.problem().map(|problem| problem.status)
     }
@@ -109,7 +106,6 @@ impl Error {
     }
 
     /// True if no pacemaker answered, so that a retry may help.
-    #[must_use]
     pub fn is_unreachable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Answer { .. } => true,

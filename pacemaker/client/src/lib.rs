@@ -121,13 +121,11 @@ impl Client {
     }
 
     /// The endpoints.
-    #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
         self.transport.endpoints()
     }
 
     /// The URL of the pacemaker that answered last, or else the first one.
-    #[must_use]
     pub fn last_endpoint(&self) -> String {
         self.transport.last_endpoint()
     }

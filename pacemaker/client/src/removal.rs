@@ -34,7 +34,6 @@ impl Removal {
     }
 
     /// True if the last answer said so.
-    #[must_use]
     pub fn is_reported(self) -> bool {
         self.since.is_some()
     }

@@ -39,7 +39,6 @@ pub struct Waker {
 
 impl Waker {
     /// Uses these connections, with the token if they have no certificates.
-    #[must_use]
     pub fn new(connections: Connections, token: &Secret) -> Self {
         let mut authorization = HeaderValue::from_str(&format!("Bearer {}", token.reveal()))
             .ok()

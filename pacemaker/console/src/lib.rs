@@ -90,7 +90,6 @@ pub fn routes(console: Console) -> Router {
 }
 
 /// The page for an address that does not exist.
-#[must_use]
 pub fn not_found() -> Response {
     guard::add_headers(api_calls::Refusal::no_such_page().into_response())
 }

@@ -116,7 +116,6 @@ impl State {
     }
 
     /// The outcome of the request with this idempotency key and fingerprint, if it has been applied.
-    #[must_use]
     pub fn outcome_of(&self, key: &str, fingerprint: &Digest) -> Option<&Outcome> {
         let record = self.once.get(key)?;
         (record.fingerprint == *fingerprint).then_some(&record.outcome)

@@ -158,7 +158,6 @@ commands! {
 
 impl Command {
     /// The newest protocol feature that the command uses. None if every program supports all of it.
-    #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         self.rules().needs()
     }

@@ -54,7 +54,6 @@ use crate::records::settings::{Value, setting_key};
 
 impl State {
     /// The definition of an application; a blank one if it does not exist.
-    #[must_use]
     pub fn definition(&self, workspace: &WorkspaceStub, name: &ApplicationName) -> Definition {
         self.deployed_to(workspace, name)
             .map(|application| self.definition_of(application))
@@ -62,7 +61,6 @@ impl State {
     }
 
     /// The definition of an application with its current release.
-    #[must_use]
     pub fn definition_of(&self, application: &Application) -> Definition {
         #[rustfmt::skip]
         let Application {
@@ -168,7 +166,6 @@ impl Definition {
     }
 
     /// The paths that its release keeps.
-    #[must_use]
     pub fn kept_paths(&self) -> &[KeptPath] {
         self.code.as_ref().map_or(&[], |code| &code.spec.keep)
     }
@@ -176,7 +173,6 @@ impl Definition {
 
 impl Version {
     /// Its code.
-    #[must_use]
     pub fn code(&self) -> Code {
         Code {
             manifest: self.manifest.clone(),
@@ -192,7 +188,6 @@ impl Version {
 
 impl Code {
     /// A short name for the source and the manifest.
-    #[must_use]
     pub fn id(&self) -> String {
         // A document names the images by themselves, so applying a new one must not outdate its ID.
         let types = self
@@ -208,14 +203,12 @@ impl Code {
 
 impl Application {
     /// The values of `pm set` for the current version, or for the first one.
-    #[must_use]
     pub fn overrides(&self) -> &Overrides {
         self.current_version()
             .map_or(&self.overrides, |version| &version.overrides)
     }
 
     /// True if commands have changed its settings since a release was created.
-    #[must_use]
     pub fn has_changed_since(&self, release: &Version) -> bool {
         let lacks = |service: &ServiceSpec| {
             release
@@ -235,7 +228,6 @@ impl Application {
     }
 
     /// The last release that ran other code than the current one, and did not keep crashing.
-    #[must_use]
     pub fn previous_code(&self) -> Option<&Version> {
         let current = self.current_version()?;
         let previous = self.previous.and_then(|number| self.versions.get(&number));

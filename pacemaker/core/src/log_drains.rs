@@ -154,14 +154,12 @@ impl Transition<'_> {
 
 impl State {
     /// The log drains of an application, oldest first.
-    #[must_use]
     pub fn log_drains(&self, application: ApplicationId) -> &[LogDrain] {
         let drains = self.log_drains.by_application.get(&application);
         drains.map_or(&[], Vec::as_slice)
     }
 
     /// True if any application has a log drain.
-    #[must_use]
     pub fn has_log_drains(&self) -> bool {
         !self.log_drains.by_application.is_empty()
     }
@@ -183,7 +181,6 @@ impl State {
     }
 
     /// A drain as the API shows it.
-    #[must_use]
     pub fn log_drain_view(&self, drain: &LogDrain, reports: &NodeReports) -> LogDrainView {
         let status_on = |node: &NodeId| reports.hearts.get(node)?.report.log_drains.get(&drain.id);
         let nodes = drain.nodes.iter().filter(|node| self.is_node(**node));

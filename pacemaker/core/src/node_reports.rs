@@ -31,7 +31,6 @@ pub struct NodeReports {
 
 impl NodeReports {
     /// The last measurement of an instance.
-    #[must_use]
     pub fn usage_of(&self, id: InstanceId, node: NodeId) -> Option<&Usage> {
         let mut instances = self.hearts.get(&node)?.report.instances.iter();
         instances.find(|report| report.id == id)?.usage.as_ref()

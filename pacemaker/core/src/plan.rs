@@ -32,7 +32,6 @@ use crate::state::State;
 /// The actions that the leader proposes in this tick. They take effect only through the log, which checks them again.
 ///
 /// At most [`ACTIONS_PER_TICK_MAX`](crate::limits::ACTIONS_PER_TICK_MAX) actions.
-#[must_use]
 pub fn plan(state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Action> {
     Planner::default().plan(state, reports, now)
 }
@@ -40,7 +39,6 @@ pub fn plan(state: &State, reports: &NodeReports, now: Timestamp) -> Vec<Action>
 /// When the planner must run again even if no report arrives (a window ends, a TTL passes).
 ///
 /// Always later than `now`: what is already due is in the plan, or waits for a report.
-#[must_use]
 pub fn next_deadline(state: &State, reports: &NodeReports, now: Timestamp) -> Option<Timestamp> {
     let applications = state.applications.values();
     applications
@@ -152,7 +150,6 @@ impl Planner {
     }
 
     /// When to plan again even if no report arrives. Always later than `now`, and valid after an empty plan.
-    #[must_use]
     pub fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
         [self.silences.next(now), self.alarms.next(now)]
             .into_iter()

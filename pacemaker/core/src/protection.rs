@@ -163,26 +163,22 @@ impl State {
     }
 
     /// True if any application is protected.
-    #[must_use]
     pub fn has_protection(&self) -> bool {
         self.protected().next().is_some()
     }
 
     /// True for a user who may approve requests.
-    #[must_use]
     pub fn is_approver(&self, name: &UserName) -> bool {
         self.approvals.approvers.contains(name) && self.has_protection()
     }
 
     /// The protected application that this one is, or whose managed server it is.
-    #[must_use]
     pub fn protected_owner(&self, id: ApplicationId) -> Option<ApplicationId> {
         let owner = self.applications.get(&self.owner_or_self(id))?;
         owner.protection.is_some().then_some(owner.id)
     }
 
     /// The protected applications whose data the processes of this one can write to.
-    #[must_use]
     pub fn protected_within_reach(&self, id: ApplicationId) -> BTreeSet<ApplicationId> {
         let borrower = self.applications.get(&id).into_iter();
         let lenders = borrower.flat_map(|borrower| borrower.borrowed.values());
@@ -191,7 +187,6 @@ impl State {
     }
 
     /// True if a node has the live data of a protected application.
-    #[must_use]
     pub fn has_protected_data(&self, node: NodeId) -> bool {
         let mut all = self.applications.values();
         all.any(|application| {

@@ -105,14 +105,12 @@ impl LogCommand for RecordServices {
 
 impl State {
     /// True while a job waits for services.
-    #[must_use]
     pub fn waits_for_services(&self, job: JobId) -> bool {
         let record = self.jobs.get(&job);
         record.is_some_and(|record| record.step() == Some(StepName::Services))
     }
 
     /// The work of providers for the applications that have changed since `since`.
-    #[must_use]
     pub fn service_work(&self, since: Generation) -> Vec<ServiceWork> {
         let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
@@ -151,7 +149,6 @@ impl State {
 
 impl Application {
     /// The number of the valid password of each service.
-    #[must_use]
     pub fn passwords(&self) -> BTreeMap<ServiceName, u32> {
         let rotations = self.rotations.iter();
         rotations

@@ -197,32 +197,27 @@ pub struct State {
 
 impl State {
     /// True once [`InitializeCluster`](crate::command::InitializeCluster) has been applied.
-    #[must_use]
     pub fn is_initialized(&self) -> bool {
         self.cluster.is_some()
     }
 
     /// The active protocol version: the newest that every pacemaker is known to support.
-    #[must_use]
     pub fn protocol(&self) -> ProtocolVersion {
         self.protocol
     }
 
     /// True if every pacemaker is known to support a feature.
-    #[must_use]
     pub fn supports(&self, feature: Feature) -> bool {
         self.protocol.supports(feature)
     }
 
     /// The ID and hostname of the cluster.
-    #[must_use]
     pub fn cluster(&self) -> Option<(&str, &str)> {
         let cluster = self.cluster.as_ref()?;
         Some((&cluster.id, &cluster.hostname))
     }
 
     /// The cluster's time limits.
-    #[must_use]
     pub fn settings(&self) -> ClusterSettings {
         self.cluster
             .as_ref()
@@ -231,7 +226,6 @@ impl State {
     }
 
     /// The role of the token with this SHA-256 in hexadecimal.
-    #[must_use]
     pub fn token_role(&self, hash: &str) -> Option<TokenRole> {
         self.cluster.as_ref()?.tokens.get(hash).copied()
     }
@@ -239,44 +233,37 @@ impl State {
     /// The log index of the last accepted command.
     ///
     /// A refused command changes nothing, not even this. The shell itself keeps the last applied entry for Raft.
-    #[must_use]
     pub fn applied(&self) -> Generation {
         self.applied
     }
 
     /// The last change to the routing table.
-    #[must_use]
     pub fn routes_generation(&self) -> Generation {
         self.routes_generation
     }
 
     /// The last change to crons or their runs. Until it changes, a leader that had no decisions about crons has none
     /// before the [deadline](crate::crons::CronPlanner::next_deadline).
-    #[must_use]
     pub fn crons_generation(&self) -> Generation {
         self.crons_generation
     }
 
     /// The last change to a node's assignment; `None` for an unknown node.
-    #[must_use]
     pub fn assignment_generation(&self, node: NodeId) -> Option<Generation> {
         Some(self.nodes.get(&node)?.assignment_generation)
     }
 
     /// The last change to a job.
-    #[must_use]
     pub fn job_generation(&self, job: JobId) -> Option<Generation> {
         Some(self.jobs.get(&job)?.generation)
     }
 
     /// All nodes by ID.
-    #[must_use]
     pub fn nodes(&self) -> Vec<Node> {
         self.nodes.values().map(|node| node.node.clone()).collect()
     }
 
     /// One node.
-    #[must_use]
     pub fn node(&self, node: NodeId) -> Option<&Node> {
         Some(&self.nodes.get(&node)?.node)
     }
@@ -288,19 +275,16 @@ impl State {
     }
 
     /// True for a node that has joined and was not removed, so its certificate is valid.
-    #[must_use]
     pub fn is_node(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
     }
 
     /// True for the ID of a removed node, whose certificate is refused.
-    #[must_use]
     pub fn was_removed(&self, node: NodeId) -> bool {
         !self.is_node(node) && node.0 <= self.counters.node
     }
 
     /// The node that registered or joined with this key.
-    #[must_use]
     pub fn node_by_key(&self, key: &str) -> Option<NodeId> {
         self.nodes
             .values()
@@ -309,43 +293,36 @@ impl State {
     }
 
     /// The number of instances on a node, including those that are leaving it.
-    #[must_use]
     pub fn instances_on(&self, node: NodeId) -> usize {
         self.nodes.get(&node).map_or(0, |node| node.instances.len())
     }
 
     /// Join tokens by the SHA-256 of their secret. Used and expired ones are included for a while.
-    #[must_use]
     pub fn join_tokens(&self) -> Option<&BTreeMap<String, JoinGrant>> {
         Some(&self.cluster.as_ref()?.join_tokens)
     }
 
     /// All workspaces by ID.
-    #[must_use]
     pub fn workspaces(&self) -> Vec<Workspace> {
         self.workspaces.values().cloned().collect()
     }
 
     /// All applications by ID.
-    #[must_use]
     pub fn applications(&self) -> &BTreeMap<ApplicationId, Application> {
         &self.applications
     }
 
     /// All instances by ID.
-    #[must_use]
     pub fn instances(&self) -> &BTreeMap<InstanceId, Instance> {
         &self.instances
     }
 
     /// One job.
-    #[must_use]
     pub fn job(&self, job: JobId) -> Option<&Job> {
         Some(&self.jobs.get(&job)?.job)
     }
 
     /// Jobs of one application or of all, newest first, with IDs below `before`.
-    #[must_use]
     pub fn jobs(
         &self,
         application: Option<ApplicationId>,
@@ -383,7 +360,6 @@ impl State {
     }
 
     /// The node that has the log of an instance, even of a removed one. The node may have been removed too.
-    #[must_use]
     pub fn log_node(&self, instance: InstanceId) -> Option<NodeId> {
         let placed = self.instances.get(&instance).map(|placed| placed.node);
         placed.or_else(|| {
@@ -393,7 +369,6 @@ impl State {
     }
 
     /// The reporting roles of a node that have been silent for longer than the TTL.
-    #[must_use]
     pub fn silent_roles(&self, node: NodeId) -> Option<&BTreeSet<Role>> {
         Some(&self.nodes.get(&node)?.silent)
     }
@@ -428,7 +403,6 @@ impl State {
     }
 
     /// True while an administrator drains a node, even if it is silent.
-    #[must_use]
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.node_summary(node)
             .is_some_and(|brief| brief.is_draining)
@@ -449,7 +423,6 @@ impl State {
     }
 
     /// The current version of an application.
-    #[must_use]
     pub fn current_version_of(&self, id: ApplicationId) -> Option<&Version> {
         self.applications.get(&id)?.current_version()
     }

@@ -33,13 +33,11 @@ pub(crate) enum Inheritance {
 
 impl State {
     /// True if builds can fetch toolchains.
-    #[must_use]
     pub fn has_toolchains(&self) -> bool {
         self.toolchain_builder().is_some()
     }
 
     /// A node that can fetch toolchains for its builds.
-    #[must_use]
     pub fn toolchain_builder(&self) -> Option<&Node> {
         if !self.supports(Feature::Toolchains) {
             return None;

@@ -118,20 +118,17 @@ impl Survivor {
     }
 
     /// The time of the last change that it knows.
-    #[must_use]
     pub fn as_of(&self) -> Timestamp {
         self.replica.newest_time()
     }
 
     /// The term and index of the last entry in its log. If two pacemakers are left, the one with the higher term has
     /// more, or in the same term, the one with the higher index.
-    #[must_use]
     pub fn last_entry(&self) -> (u64, u64) {
         (self.last.committed_leader_id().term, self.last.index())
     }
 
     /// The other members of the group; none if it is already alone.
-    #[must_use]
     pub fn others(&self) -> Vec<LostMember> {
         let members = self.machine.members();
         let others = members.filter(|(number, _)| *number != self.member);

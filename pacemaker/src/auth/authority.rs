@@ -148,13 +148,11 @@ impl Authority {
     }
 
     /// The certificate as PEM, which anyone may have.
-    #[must_use]
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
     /// The key as PEM, for pacemakers only.
-    #[must_use]
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }

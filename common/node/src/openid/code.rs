@@ -40,7 +40,6 @@ pub struct StartedLogin {
 }
 
 /// The scopes that the provider supports; some providers reject others.
-#[must_use]
 pub fn scopes(metadata: &Metadata) -> Vec<Scope> {
     let supported = metadata.scopes_supported().into_iter().flatten();
     let wanted = supported.filter(|scope| SCOPES.contains(&scope.as_str()));

@@ -49,7 +49,6 @@ pub struct TlsListener {
 
 impl TlsListener {
     /// Accepts connections with `tls`, always with its current certificate.
-    #[must_use]
     pub fn new(listener: TcpListener, tls: &Tls) -> Self {
         Self {
             listener,

@@ -30,7 +30,6 @@ impl NodeKey {
     }
 
     /// The key as PEM.
-    #[must_use]
     pub fn to_pem(&self) -> String {
         self.0.serialize_pem()
     }

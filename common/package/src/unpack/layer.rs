@@ -43,7 +43,6 @@ pub struct Owners {
 
 impl Owners {
     /// The ID on the node for one in the image.
-    #[must_use]
     pub fn host_id(self, id: u64) -> u32 {
         match u16::try_from(id).unwrap_or(OVERFLOW_ID) {
             0 => self.root,

@@ -145,7 +145,6 @@ pub enum Generation {
 
 impl Generation {
     /// Reads the value of a variable that names a generation. Returns none for `off`.
-    #[must_use]
     pub fn parse(value: &str) -> Option<Self> {
         match value {
             "off" => None,

@@ -19,7 +19,6 @@ const OTHER_PORTS: [u16; 19] = [
 ];
 
 /// False for a port that is known to serve another protocol than plain HTTP.
-#[must_use]
 pub fn is_http_port(port: u16) -> bool {
     !OTHER_PORTS.contains(&port)
 }
@@ -93,7 +92,6 @@ impl ImageConfig {
     }
 
     /// The program and its arguments. As in Docker, another entrypoint drops the image's command too.
-    #[must_use]
     pub fn arguments(
         &self,
         entrypoint: Option<Vec<String>>,
@@ -115,20 +113,17 @@ impl ImageConfig {
     }
 
     /// The working directory; empty for the root.
-    #[must_use]
     pub fn directory(&self) -> &str {
         self.field(|config| &config.working_dir)
             .map_or("", String::as_str)
     }
 
     /// `USER[:GROUP]`; empty for root.
-    #[must_use]
     pub fn user(&self) -> &str {
         self.field(|config| &config.user).map_or("", String::as_str)
     }
 
     /// The signal that stops it, if it names a known one.
-    #[must_use]
     pub fn stop_signal(&self) -> Option<StopSignal> {
         StopSignal::parse(self.field(|config| &config.stop_signal)?)
     }
@@ -152,7 +147,6 @@ impl ImageConfig {
     }
 
     /// The port for requests: the one in its variable `PORT`, or else the exposed one that most likely serves HTTP.
-    #[must_use]
     pub fn port(&self) -> Option<u16> {
         let named = self.variables().find(|(name, _)| *name == "PORT");
         let named = named
@@ -166,7 +160,6 @@ impl ImageConfig {
     }
 
     /// Its health check.
-    #[must_use]
     pub fn health(&self) -> Option<HealthCommand> {
         let check = self.field(|config| &config.healthcheck)?;
         let arguments = match check.test.as_deref()? {

@@ -68,19 +68,16 @@ pub enum Readiness {
 
 impl ContainerSpec {
     /// True if nothing is set. The field is then omitted, so that older programs can read the rest.
-    #[must_use]
     pub fn is_usual(&self) -> bool {
         *self == Self::default()
     }
 
     /// True if its process gets nothing but the variables under `environment`.
-    #[must_use]
     pub const fn is_isolated(&self) -> bool {
         self.environment.is_some() && !self.inherits
     }
 
     /// Marks the words of one of its commands that [`fill_argument`] must fill.
-    #[must_use]
     pub fn mark_arguments(&self, mut words: Vec<String>) -> Vec<String> {
         if self.environment.is_some() {
             for word in words.iter_mut().filter(|word| word.contains('$')) {
@@ -92,7 +89,6 @@ impl ContainerSpec {
 }
 
 /// Fills a template with the variables that begin with [`VALUE_PREFIX`].
-#[must_use]
 pub fn fill_values(template: &str, variables: &BTreeMap<String, String>) -> String {
     let value_of = |name: &str| variables.get(&format!("{VALUE_PREFIX}{name}")).cloned();
     interpolate(template, &value_of).text
@@ -100,7 +96,6 @@ pub fn fill_values(template: &str, variables: &BTreeMap<String, String>) -> Stri
 
 /// Fills an argument if it is marked as a template. Only the value of a reference with [`WORDS`] can become several
 /// arguments, or none.
-#[must_use]
 pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> Vec<String> {
     let Some(template) = argument.strip_prefix(ARGUMENT_MARKER) else {
         return vec![argument.to_owned()];
@@ -141,7 +136,6 @@ impl ImageSpec {
     }
 
     /// The names that its templates refer to, directly or through the variables in `env`.
-    #[must_use]
     pub fn referenced_names(&self, env: &BTreeMap<String, String>) -> BTreeSet<String> {
         let direct: BTreeSet<String> = self.templates().flat_map(|one| names(one)).collect();
         let values = direct.iter().filter_map(|name| env.get(name));

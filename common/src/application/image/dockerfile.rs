@@ -36,7 +36,6 @@ pub struct HereDocument {
 }
 
 /// All instructions, in order.
-#[must_use]
 pub fn parse(file: &str) -> Vec<Instruction> {
     let file = file.trim_start_matches('\u{feff}');
     let mut directives = file.lines().take_while(|line| line.starts_with('#'));
@@ -148,7 +147,6 @@ pub fn words(mut text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The first word and the rest. `<< EOF` is one word.
-#[must_use]
 pub fn split_word(text: &str) -> (&str, &str) {
     let text = text.trim_start();
     let name = after_operator(text).map_or(text, |(_, rest)| rest.trim_start());
@@ -169,7 +167,6 @@ pub fn split_word(text: &str) -> (&str, &str) {
 }
 
 /// Translates Docker's backslashes and `quotes` to the syntax of `interpolate`.
-#[must_use]
 pub fn template(text: &str, quotes: &[char]) -> String {
     let (mut template, mut quote) = (String::new(), None);
     let mut characters = text.chars().peekable();

@@ -24,7 +24,6 @@ pub struct Interpolated {
 
 /// Replaces `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:+other}`, `${NAME:?reason}` and `$$`. Without the colon,
 /// an empty value counts as set.
-#[must_use]
 pub fn interpolate(template: &str, value_of: &dyn Fn(&str) -> Option<String>) -> Interpolated {
     let mut result = Interpolated::default();
     result.add(template, value_of, 0);
@@ -65,7 +64,6 @@ pub fn parts(template: &str) -> impl Iterator<Item = Part<'_>> {
 }
 
 /// The names of all variables that a template may use.
-#[must_use]
 pub fn names(template: &str) -> Vec<String> {
     let (mut names, mut pending) = (Vec::new(), vec![(template, 0_usize)]);
     while let Some((template, depth)) = pending.pop() {

@@ -28,19 +28,16 @@ pub struct RegistryAccess {
 
 impl RegistryAccess {
     /// The variable for a registry, under whose name it is sealed too.
-    #[must_use]
     pub fn variable(registry: &str) -> String {
         format!("{REGISTRY_PREFIX}{}", Digest::of(registry.as_bytes()))
     }
 
     /// The host that gets the requests.
-    #[must_use]
     pub fn host(&self) -> &str {
         self.mirror.as_ref().unwrap_or(&self.registry)
     }
 
     /// True if the host is on the loopback interface. As in Docker, only such registries are used without TLS.
-    #[must_use]
     pub fn is_local(&self) -> bool {
         let name = self.host().split(':').next().unwrap_or_default();
         name == "localhost"
@@ -51,7 +48,6 @@ impl RegistryAccess {
 }
 
 /// Normalizes the host of a registry, which people also write as a URL; none if it is not a host.
-#[must_use]
 pub fn registry_name(text: &str) -> Option<String> {
     let text = text.trim().to_ascii_lowercase();
     let host = text
@@ -72,7 +68,6 @@ pub fn registry_name(text: &str) -> Option<String> {
 }
 
 /// True if the text has the form `[HOST/]NAME[:TAG][@DIGEST]`.
-#[must_use]
 pub fn is_reference(text: &str) -> bool {
     let is_part = |part: &str| part.starts_with(|first: char| first.is_ascii_alphanumeric());
     text.len() <= REFERENCE_MAX_BYTES
@@ -85,7 +80,6 @@ pub fn is_reference(text: &str) -> bool {
 }
 
 /// The name of an image without its tag and its digest.
-#[must_use]
 pub fn repository(image: &str) -> &str {
     let name = image.split(['@', ' ']).next().unwrap_or(image);
     name.rsplit_once(':')

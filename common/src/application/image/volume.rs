@@ -46,7 +46,6 @@ pub struct Volume {
 }
 
 /// Normalizes a path in an image; none for the root, and for a path that is relative, too long or has `..`.
-#[must_use]
 pub fn absolute_path(text: &str) -> Option<String> {
     let names = text
         .strip_prefix('/')?
@@ -59,7 +58,6 @@ pub fn absolute_path(text: &str) -> Option<String> {
 }
 
 /// True for a volume of an image that does not persist unless the manifest lists it.
-#[must_use]
 pub fn is_disposable(path: &str) -> bool {
     DISPOSABLE
         .iter()
@@ -68,7 +66,6 @@ pub fn is_disposable(path: &str) -> bool {
 
 impl Volume {
     /// Its path as `pm keep` would name it, if it can.
-    #[must_use]
     pub fn kept_path(&self) -> Option<KeptPath> {
         let ending = if self.is_file { "" } else { "/" };
         let path = KeptPath::found_in_image(&format!("{}{ending}", self.path)).ok()?;
@@ -76,14 +73,12 @@ impl Volume {
     }
 
     /// True if it has the name of this kept directory.
-    #[must_use]
     pub fn is_named_after(&self, path: &KeptPath) -> bool {
         let name = path.path().to_string_lossy().replace('/', "+");
         !self.is_file && path.is_directory() && !path.is_in_image() && self.name == name
     }
 
     /// The path of its directory or its file in the service.
-    #[must_use]
     pub fn stored_path(&self) -> PathBuf {
         let mut stored = PathBuf::from(&self.name);
         if self.is_file {
@@ -93,7 +88,6 @@ impl Volume {
     }
 
     /// Reads `NAME:/path`, or `/path` for a volume that only this type has.
-    #[must_use]
     pub fn parse(text: &str, owner: &InstanceTypeName) -> Option<Self> {
         let Some((name, path)) = text.split_once(':').filter(|_| !text.starts_with('/')) else {
             let path = absolute_path(text)?;
@@ -122,7 +116,6 @@ impl ImageSpec {
     }
 
     /// The volumes of the image that would lose their data, because the manifest does not mention them.
-    #[must_use]
     pub fn unlisted_volumes(&self, config: &ImageConfig) -> Vec<String> {
         let listed = self.volumes.iter().map(|volume| &volume.path);
         let known: Vec<&String> = listed
@@ -144,7 +137,6 @@ impl ImageSpec {
 impl VersionSpec {
     /// The directories among an earlier version's kept paths that its volumes start with. Only a safe update stops
     /// everything that writes to them first.
-    #[must_use]
     pub fn inherited_paths(&self, earlier: &[KeptPath]) -> Vec<KeptPath> {
         let has_volume = |path: &KeptPath| {
             // Workers start only when the update has ended.

@@ -118,7 +118,6 @@ pub fn variable_name(name: &str) -> Result<(), &'static str> {
 }
 
 /// True for variables that Paasmaker sets itself.
-#[must_use]
 pub fn is_reserved_variable(name: &str) -> bool {
     name.starts_with("PM_") || name == "PORT"
 }

@@ -19,7 +19,6 @@ const READING_TTL: Duration = Duration::from_millis(900);
 static LAST_READING: Mutex<Option<(Instant, Load)>> = Mutex::new(None);
 
 /// Reads the machine's load. Unreadable values are zero.
-#[must_use]
 pub fn read(data_directory: &Path) -> Load {
     let disk = rustix::fs::statvfs(data_directory);
     let mut last = LAST_READING.lock();

@@ -14,7 +14,6 @@ pub const STABLE_AFTER: Span = Span::seconds(300);
 ///
 /// A process that never passed its start check, or never started, waits at least one second: an immediate restart
 /// would only fail again, and users would hardly notice the failure.
-#[must_use]
 pub fn delay_before_restart(restarts: u32, had_run: bool) -> Span {
     let step = if had_run { restarts } else { restarts.max(1) };
     if step == 0 {

@@ -58,7 +58,6 @@ impl Local {
     }
 
     /// The response to a request for an instance: true if it runs, false if it will not soon, none while it starts.
-    #[must_use]
     pub fn is_awake(&self, instance: InstanceId) -> Option<bool> {
         match self.instances.get(&instance) {
             Some(local) if local.entry.is_asleep => None,
@@ -71,7 +70,6 @@ impl Local {
 
 impl LocalInstance {
     /// True if it must have no process until the next request.
-    #[must_use]
     pub const fn stays_asleep(&self) -> bool {
         self.entry.is_asleep && self.awake.last_request.is_none()
     }

@@ -41,7 +41,6 @@ impl Socket {
 }
 
 /// True if this machine has the address.
-#[must_use]
 pub fn is_local(address: IpAddr) -> bool {
     // This sends nothing, and takes no port that an application might need.
     UdpSocket::bind((address, 0)).is_ok() && !is_foreign(address)

@@ -81,7 +81,6 @@ impl LeaseFile {
     }
 
     /// When the lease expires; zero if there was none in this boot.
-    #[must_use]
     pub const fn until(&self) -> BootTime {
         self.until
     }

@@ -76,7 +76,6 @@ pub enum SpawnError {
 
 impl Spawner {
     /// A spawner that executes `shim_program` with `arguments`, which must run [`super::main`].
-    #[must_use]
     pub fn new(shim_program: PathBuf, arguments: Vec<OsString>) -> Self {
         Self {
             program: File::open(&shim_program).ok(),

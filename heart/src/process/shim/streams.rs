@@ -25,7 +25,6 @@ impl Eq for Streams {}
 
 impl Streams {
     /// The streams of a process. For a terminal, all three are the same terminal.
-    #[must_use]
     pub fn new(stdio: [OwnedFd; 3], is_terminal: bool) -> Self {
         Self(Arc::new(StreamDescriptors { stdio, is_terminal }))
     }

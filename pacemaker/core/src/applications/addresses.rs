@@ -15,7 +15,6 @@ pub struct Addresses<'state> {
 
 impl State {
     /// The console's URL. Signing in needs HTTPS, so even a certificate of the cluster's own authority counts.
-    #[must_use]
     pub fn console_url(&self, configured: RouterPorts) -> Option<String> {
         let hostname = self.api_hostname()?;
         let has_certificate = self.certificates.by_name().of(&hostname).is_some();
@@ -26,7 +25,6 @@ impl State {
     }
 
     /// Builds URLs of hostnames with the routers' ports, or with the `configured` ones until they are known.
-    #[must_use]
     pub fn addresses(&self, configured: RouterPorts) -> Addresses<'_> {
         Addresses {
             ports: self.router_ports(configured),
@@ -37,7 +35,6 @@ impl State {
 
 impl Addresses<'_> {
     /// The URL of a hostname.
-    #[must_use]
     pub fn url(&self, hostname: &str) -> String {
         let certificate = self.certificates.of(hostname);
         // Browsers rarely trust the cluster's own authority.

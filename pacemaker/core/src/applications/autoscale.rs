@@ -101,7 +101,6 @@ impl LogCommand for Autoscale {
 
 impl State {
     /// The types to measure. Those of applications with a job wait for its end.
-    #[must_use]
     pub fn scaled_types(&self) -> Vec<ScaledType> {
         let idle = self
             .applications
@@ -153,7 +152,6 @@ impl State {
 
     /// The command for a decision, within the range, the workspace's limits, and the `headroom` for more instances on the
     /// nodes. None if it would change nothing.
-    #[must_use]
     pub fn autoscale(
         &self,
         scaled: &ScaledType,

@@ -97,7 +97,6 @@ pub struct Deployed {
 
 impl State {
     /// The current version of an application.
-    #[must_use]
     pub fn deployed(&self, application: ApplicationId) -> Option<Deployed> {
         let application = self.applications.get(&application)?;
         let version = application.current_version()?;

@@ -22,7 +22,6 @@ struct Owners<'a> {
 
 impl State {
     /// The use of each node's disk by application, from its measurement or the reason why there is none.
-    #[must_use]
     pub fn disks(&self, measured: Vec<(Node, Result<DiskMeasurement, String>)>) -> Vec<NodeDisk> {
         let owners = self.owners();
         let disks = measured.into_iter().map(|(node, measured)| {

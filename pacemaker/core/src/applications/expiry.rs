@@ -57,7 +57,6 @@ impl LogCommand for Expire {
 
 impl State {
     /// The applications whose deletion must be announced or begun.
-    #[must_use]
     pub fn due_expiries(&self, now: Timestamp) -> Vec<Expire> {
         let due = self
             .applications

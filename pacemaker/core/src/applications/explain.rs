@@ -16,7 +16,6 @@ use crate::state::State;
 
 impl State {
     /// Answers `pm why` for an application.
-    #[must_use]
     pub fn explain_application(
         &self,
         application: ApplicationId,

@@ -16,7 +16,6 @@ impl State {
     }
 
     /// One sentence for each application with a hole.
-    #[must_use]
     pub fn problems_of_recipes(&self) -> Vec<String> {
         self.applications
             .values()

@@ -259,7 +259,6 @@ impl Application {
 
 impl State {
     /// The application that a deployment is for, if it exists.
-    #[must_use]
     pub fn deployed_to(
         &self,
         workspace: &WorkspaceStub,
@@ -270,7 +269,6 @@ impl State {
 
     /// The command that keeps the databases that the current instances have created, and the paths that they use instead
     /// of `guessed` ones. None if there are none.
-    #[must_use]
     pub fn created_paths(
         &self,
         id: ApplicationId,
@@ -311,7 +309,6 @@ impl State {
     }
 
     /// True if every node of an application's current instances has reported to this leader, or is silent.
-    #[must_use]
     pub fn has_reports_of(&self, id: ApplicationId, reports: &NodeReports) -> bool {
         let version = self.current_version_of(id);
         let mut instances = version
@@ -323,7 +320,6 @@ impl State {
     }
 
     /// The cost of the newest release's kept paths, with the command that changes it.
-    #[must_use]
     pub fn cost_of_keeping(&self, id: ApplicationId) -> Option<String> {
         let spec = &self.versions_of(id).next_back()?.spec;
         let typed = self.typed(id);
@@ -366,7 +362,6 @@ impl State {
     }
 
     /// The nodes on which the current version runs, that of the oldest instance of the first type first.
-    #[must_use]
     pub fn nodes_of_writers(&self, application: &Application) -> Vec<NodeId> {
         let Some(version) = application.current_version() else {
             return Vec::new();

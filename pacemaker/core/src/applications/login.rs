@@ -18,7 +18,6 @@ const REVOKED_USERS_MAX: usize = 32;
 impl State {
     /// The number to sign a new session with. None unless the application asks for a login at this hostname, and the
     /// holder may see the application, or the one that it is a preview of.
-    #[must_use]
     pub fn login_at(&self, id: ApplicationId, hostname: &str, holder: &Holder) -> Option<u64> {
         let original = self
             .preview_source(self.applications.get(&id)?)
@@ -61,7 +60,6 @@ impl State {
     }
 
     /// The application that this one is a preview of.
-    #[must_use]
     pub fn preview_source(&self, application: &Application) -> Option<&Application> {
         let tag = self
             .workspaces

@@ -84,7 +84,6 @@ impl Application {
 
 impl State {
     /// The services whose data was lost with a removed node and is still missing.
-    #[must_use]
     pub fn lost_with(&self, node: NodeId) -> Vec<StoredData> {
         let lost = self
             .lost_directories()
@@ -94,7 +93,6 @@ impl State {
     }
 
     /// One sentence for each service with missing data: why, and what to do.
-    #[must_use]
     pub fn problems_of_data(&self) -> Vec<String> {
         let describe = |(owner, name, node): (&Application, &ServiceName, NodeId)| {
             let data = self.stored_data(owner, name)?;
@@ -161,7 +159,6 @@ impl State {
     }
 
     /// True if the data of a service is lost, even if it is being restored.
-    #[must_use]
     pub fn is_lost(&self, application: ApplicationId, service: &ServiceName) -> bool {
         self.applications
             .get(&application)

@@ -126,7 +126,6 @@ fn is_dispensable(application: &Application, version: &Version) -> bool {
 impl State {
     /// The versions whose packages free about `bytes`, the oldest first, and deleted applications if that is not
     /// enough. Packages that are about to be deleted anyway count as freed.
-    #[must_use]
     pub fn packages_to_drop(
         &self,
         bytes: u64,

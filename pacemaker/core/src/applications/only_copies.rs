@@ -32,7 +32,6 @@ impl Application {
 
 impl State {
     /// The services whose data is only on this node, apart from backups.
-    #[must_use]
     pub fn only_copies(&self, node: NodeId) -> Vec<StoredData> {
         let owners = self.applications.values();
         let owners = owners.filter(|one| one.data_node == Some(node) && one.may_have_written());

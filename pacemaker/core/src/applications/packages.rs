@@ -95,7 +95,6 @@ impl LogCommand for ForgetPackages {
 }
 
 /// The refusal for a package that does not exist, or that the user may not use.
-#[must_use]
 pub fn no_package(digest: &Digest) -> Rejection {
     RejectionCode::PackageNotFound.with(format!(
         "package {digest} is not in the store: upload it first"
@@ -104,7 +103,6 @@ pub fn no_package(digest: &Digest) -> Rejection {
 
 impl State {
     /// True if a user may deploy a package: they have uploaded it, or may read an application that has it.
-    #[must_use]
     pub fn may_use_package(&self, holder: &Holder, digest: &Digest) -> bool {
         let may_read = |scope| self.allows(&holder.rights, UserRole::Developer, scope);
         // Before that protocol version, uploaders were not recorded.
@@ -127,7 +125,6 @@ impl State {
     }
 
     /// True if the package was committed.
-    #[must_use]
     pub fn has_package(&self, digest: &Digest) -> bool {
         self.packages.contains_key(digest)
     }
@@ -135,7 +132,6 @@ impl State {
     /// Every package that a kept version needs, which the garbage collector must keep.
     ///
     /// A package that was just uploaded and not deployed yet is not among them.
-    #[must_use]
     pub fn referenced_packages(&self) -> BTreeSet<Digest> {
         self.references()
             .map(|package| package.digest.clone())
@@ -143,7 +139,6 @@ impl State {
     }
 
     /// True if a kept version or a backup needs this package.
-    #[must_use]
     pub fn is_referenced(&self, digest: &Digest) -> bool {
         self.references().any(|package| package.digest == *digest)
     }
@@ -157,14 +152,12 @@ impl State {
     }
 
     /// Every committed package by digest.
-    #[must_use]
     pub fn packages(&self) -> &BTreeMap<Digest, PackageRecord> {
         &self.packages
     }
 
     /// The packages that may be deleted: nothing needs them, and they were used before, or were committed longer ago
     /// than [`PACKAGE_GRACE`].
-    #[must_use]
     pub fn unused_packages(&self, now: Timestamp) -> BTreeSet<Digest> {
         let referenced = self.referenced_packages();
         self.packages

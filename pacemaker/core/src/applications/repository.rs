@@ -344,7 +344,6 @@ impl State {
     }
 
     /// The fetches that the leader must carry out.
-    #[must_use]
     pub fn due_fetches(&self) -> Vec<DueFetch> {
         let mut due = Vec::new();
         for application in self.applications.values() {
@@ -364,7 +363,6 @@ impl State {
 
 impl Repository {
     /// The repository as the API shows it. `hook` is the URL for webhooks.
-    #[must_use]
     pub fn view(&self, state: &State, application: ApplicationId, hook: String) -> RepositoryView {
         let source = |pull_request: u64| match (pull_request, &self.branch) {
             (BRANCH, Some(branch)) => branch.clone(),

@@ -33,7 +33,6 @@ use crate::state::State;
 
 impl State {
     /// The routing table of this state.
-    #[must_use]
     pub fn routes(&self) -> RoutingTable {
         let routes = self.table.values().flatten();
         let pages = self
@@ -54,7 +53,6 @@ impl State {
     }
 
     /// The hostname at which routers expose the API.
-    #[must_use]
     pub fn api_hostname(&self) -> Option<String> {
         self.api_hostnames().next()
     }
@@ -240,7 +238,6 @@ impl State {
     }
 
     /// The heart to ask before an instance gets a request; none if it never sleeps.
-    #[must_use]
     pub fn sleep_of(&self, instance: InstanceId) -> Option<Sleep> {
         let instance = self.instances.get(&instance)?;
         self.sleep(instance, self.type_of(instance)?.1)

@@ -252,7 +252,6 @@ impl State {
     }
 
     /// True if every live router uses the present routes of an application.
-    #[must_use]
     pub fn are_routes_applied(&self, id: ApplicationId, reports: &NodeReports) -> bool {
         let changed = self.route_changes.get(&id);
         changed.is_none_or(|changed| self.waits_for_routers(*changed, reports).is_empty())

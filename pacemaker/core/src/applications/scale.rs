@@ -26,7 +26,6 @@ pub struct Scale {
 
 impl State {
     /// How many instances of a type the current version should have. None if it has no such type.
-    #[must_use]
     pub fn quantity_of(
         &self,
         workspace: &WorkspaceStub,

@@ -10,7 +10,6 @@ use crate::state::State;
 
 impl State {
     /// The subjects of all applications, or of one, at this level of detail.
-    #[must_use]
     pub fn subjects(
         &self,
         series: SeriesGrouping,
@@ -36,7 +35,6 @@ impl State {
     }
 
     /// The name of an application, and its workspace.
-    #[must_use]
     pub fn application_name(
         &self,
         id: ApplicationId,

@@ -17,7 +17,6 @@ use crate::state::State;
 
 impl State {
     /// A job as the API shows it.
-    #[must_use]
     pub fn job_view(&self, job: JobId, routers: RouterPorts) -> Option<JobView> {
         let record = self.jobs.get(&job)?;
         let urls: Vec<String> = self
@@ -38,7 +37,6 @@ impl State {
     }
 
     /// Applications as the API shows them.
-    #[must_use]
     pub fn application_views(&self, routers: RouterPorts) -> Vec<ApplicationView> {
         let addresses = self.addresses(routers);
         self.applications
@@ -48,7 +46,6 @@ impl State {
     }
 
     /// One application.
-    #[must_use]
     pub fn application_view(
         &self,
         application: ApplicationId,

@@ -212,7 +212,6 @@ impl Application {
 
 impl State {
     /// The trial of an application that gets visitors, and its failure if the release keeps crashing.
-    #[must_use]
     pub fn canary(&self, id: ApplicationId) -> Option<(Canary, Option<String>)> {
         let application = self.applications.get(&id)?;
         let (canary, version) = application.running_canary()?;

@@ -51,7 +51,6 @@ pub(super) struct WaitingHostname {
 
 impl State {
     /// The certificates, and how they are obtained.
-    #[must_use]
     pub fn certificates(&self) -> &Certificates {
         &self.certificates
     }
@@ -73,7 +72,6 @@ impl State {
     }
 
     /// The addresses of routers that the cluster knows. A load balancer in front of them may have others.
-    #[must_use]
     pub fn router_addresses(&self) -> Vec<IpAddr> {
         let routers = self.live_routers();
         routers
@@ -83,14 +81,12 @@ impl State {
     }
 
     /// The addresses at which other nodes reach the live routers.
-    #[must_use]
     pub fn router_node_addresses(&self) -> Vec<IpAddr> {
         let routers = self.live_routers();
         routers.map(|node| node.node.description.address).collect()
     }
 
     /// The certificates to request now, those of chosen hostnames first.
-    #[must_use]
     pub fn due_certificates(&self, now: Timestamp) -> Vec<DueCertificate> {
         self.due_and_deferred(now).0
     }
@@ -150,7 +146,6 @@ impl State {
     }
 
     /// The certificate to request now for one hostname, if any.
-    #[must_use]
     pub fn due_certificate(&self, name: &str, now: Timestamp) -> Option<DueCertificate> {
         let known = self.certificates.by_name();
         self.is_certified(name)
@@ -169,7 +164,6 @@ impl State {
 
     /// Certificates that routers should drop: those that are due for renewal but not needed by any hostname, and those
     /// that expire soon and have a replacement for all of their names. Each has one of its names, and its expiry.
-    #[must_use]
     pub fn obsolete_certificates(&self, now: Timestamp) -> Vec<(String, Timestamp)> {
         let by_name = self.certificates.by_name();
         let is_replaced = |one: &KnownCertificate| {

@@ -12,7 +12,6 @@ use crate::state::State;
 
 impl State {
     /// All certificates, without their keys.
-    #[must_use]
     pub fn certificates_view(&self, now: Timestamp) -> CertificatesView {
         let certificates = &self.certificates;
         let mut known: Vec<CertificateView> = certificates
@@ -66,7 +65,6 @@ impl State {
     }
 
     /// What people must do before certificates expire, one sentence each.
-    #[must_use]
     pub fn problems_of_certificates(&self, now: Timestamp) -> Vec<String> {
         let expiring = self.expiring_certificates(now).into_iter();
         expiring.map(|(_, sentence)| sentence).collect()
@@ -100,7 +98,6 @@ impl State {
     }
 
     /// The domains of an application's current version, or of its newest if none is current.
-    #[must_use]
     pub fn domains_view(&self, application: ApplicationId) -> Option<Vec<DomainView>> {
         let application = self.applications.get(&application)?;
         let Some(version) = application.current_or_newest() else {
@@ -163,7 +160,6 @@ impl KnownCertificate {
     }
 
     /// The certificate without its key.
-    #[must_use]
     pub fn view(&self) -> CertificateView {
         CertificateView {
             names: self.names.clone(),

@@ -59,7 +59,6 @@ impl LogCommand for SetDnsZone {
 
 impl State {
     /// The innermost zone that contains a hostname or wildcard, with its name.
-    #[must_use]
     pub fn dns_zone_of(&self, hostname: &str) -> Option<(&String, &DnsZone)> {
         let mut parents =
             std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1));

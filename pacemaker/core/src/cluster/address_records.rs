@@ -95,7 +95,6 @@ impl State {
 
     /// The next change of the records. The last address of a family is never removed while a
     /// router has it: a cluster that is cut off must not make its name vanish.
-    #[must_use]
     pub fn due_address_change(&self) -> Option<AddressChange> {
         let AddressRecords {
             name, published, ..

@@ -157,7 +157,6 @@ impl State {
     }
 
     /// The firewall and the address records, with their problems.
-    #[must_use]
     pub fn network_view(&self, reports: &NodeReports) -> NetworkView {
         let mut problems = self.open_ports(reports);
         problems.extend(self.unencrypted_traffic(reports));

@@ -21,7 +21,6 @@ pub struct NewerTools<'a>(BTreeMap<[&'a str; 3], &'a String>);
 
 impl<'a> NewerTools<'a> {
     /// Collects the findings of all nodes.
-    #[must_use]
     pub fn of(reports: &'a NodeReports) -> Self {
         let tools = reports
             .hearts
@@ -32,7 +31,6 @@ impl<'a> NewerTools<'a> {
     }
 
     /// The newer patch release of a tool.
-    #[must_use]
     pub fn find(&self, tool: &ToolView) -> Option<String> {
         let newer = self.0.get(&[&*tool.name, &*tool.wanted, &*tool.version])?;
         Some((*newer).clone())
@@ -41,7 +39,6 @@ impl<'a> NewerTools<'a> {
 
 impl State {
     /// Everything that needs an update, ordered by kind. Stopped applications are left out.
-    #[must_use]
     pub fn outdated(&self, reports: &NodeReports, now: Timestamp) -> Vec<Outdated> {
         let mut rows = Vec::new();
         for (id, heart) in &reports.hearts {

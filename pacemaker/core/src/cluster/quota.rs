@@ -93,7 +93,6 @@ impl Usage {
 
 impl State {
     /// What the applications of a workspace use.
-    #[must_use]
     pub fn used_in(&self, workspace: &WorkspaceStub) -> Option<WorkspaceLimits> {
         let used = self.usage(self.workspace_by_stub(workspace)?.id, None);
         Some(WorkspaceLimits {

@@ -57,14 +57,12 @@ impl LogCommand for ReportTunnel {
 
 impl State {
     /// The generation of the mesh; none until all pacemakers support tunnels.
-    #[must_use]
     pub fn mesh_generation(&self) -> Option<Generation> {
         self.supports(Feature::Tunnels)
             .then(|| self.network.generation.max(Generation(1)))
     }
 
     /// All nodes with their tunnels.
-    #[must_use]
     pub fn mesh(&self) -> Option<Mesh> {
         let nodes = self.nodes.iter().map(|(id, record)| {
             let ports = self.tunnel_of(*id).and_then(|tunnel| tunnel.ports.clone());
@@ -87,20 +85,17 @@ impl State {
     }
 
     /// The last report of a node's tunnel.
-    #[must_use]
     pub fn tunnel_of(&self, node: NodeId) -> Option<&TunnelStatus> {
         self.network.tunnels.get(&node)
     }
 
     /// True if the instance at an address of a node has connections from before the encryption.
-    #[must_use]
     pub fn has_plain_connections(&self, node: NodeId, address: SocketAddr) -> bool {
         self.tunnel_of(node)
             .is_some_and(|tunnel| tunnel.plain_ports.contains(&address.port()))
     }
 
     /// True if all new connections of a node are encrypted.
-    #[must_use]
     pub fn is_encrypting(&self, node: NodeId) -> bool {
         self.tunnel_of(node)
             .is_some_and(|tunnel| tunnel.is_encrypting)

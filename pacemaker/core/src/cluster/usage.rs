@@ -28,7 +28,6 @@ const INITIAL_LOOKBACK: Span = Span::seconds(2 * 3600);
 pub type Amounts = BTreeMap<ApplicationId, Consumption>;
 
 /// The month of a time in UTC, as in `2026-11`.
-#[must_use]
 pub fn month_of(time: Timestamp) -> String {
     time.to_string().chars().take("2026-11".len()).collect()
 }
@@ -63,7 +62,6 @@ impl LogCommand for RecordUsage {
 
 impl State {
     /// The start of the first hour that is not recorded; none while nothing has been deployed.
-    #[must_use]
     pub fn unrecorded_since(&self, now: Timestamp) -> Option<Timestamp> {
         let first = || {
             let versions = self
@@ -80,7 +78,6 @@ impl State {
     }
 
     /// The usage in a month, including amounts that are not recorded yet. Each row has the scope that may see it.
-    #[must_use]
     pub fn usage_in(&self, month: &str, unrecorded: &Amounts) -> Vec<(Scope, ApplicationUsage)> {
         let scope = |id: ApplicationId, workspace: WorkspaceId| match self.applications.get(&id) {
             Some(_) => Scope::Application(id),

@@ -67,7 +67,6 @@ pub struct BasicCredentials {
 impl State {
     /// The instances of the current version that can take a cron's request, by ID: those that routers may send
     /// requests to.
-    #[must_use]
     pub fn cron_targets(&self, application: ApplicationId, cron: &CronKey) -> Vec<CronTarget> {
         let current = self.applications.get(&application).and_then(|application| {
             let number = application.current?;
@@ -132,7 +131,6 @@ impl State {
 
     /// The request of an attempt that was granted to `runner`. None if the attempt has ended, or was granted to
     /// another pacemaker since.
-    #[must_use]
     pub fn cron_call(&self, grant: CronGrant, runner: NodeId) -> Option<CronCall> {
         let run = self.cron_runs.get(&grant.run)?;
         if !run.is_running(grant.attempt) || run.runner != Some(runner) {

@@ -133,7 +133,6 @@ impl CronPlanner {
     }
 
     /// When to plan again even if nothing changes, by the wall clock. Valid after an empty plan.
-    #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         self.deadline
     }

@@ -24,7 +24,6 @@ struct ActiveCron<'a> {
 
 impl State {
     /// A run, with its slots and phase.
-    #[must_use]
     pub fn cron_run(&self, run: RunId) -> Option<&CronRun> {
         self.cron_runs.get(&run)
     }
@@ -46,13 +45,11 @@ impl State {
     }
 
     /// A run as the API shows it.
-    #[must_use]
     pub fn cron_run_view(&self, run: RunId) -> Option<CronRunView> {
         Some(run_view(self.cron_runs.get(&run)?))
     }
 
     /// The crons that a text names: `TYPE/NAME`, or just a name for every type that has it.
-    #[must_use]
     pub fn find_crons(&self, application: ApplicationId, text: &str) -> Vec<CronKey> {
         let Some(application) = self.applications.get(&application) else {
             return Vec::new();
@@ -77,7 +74,6 @@ impl State {
 
     /// The crons of the current version, sorted by name. None for an unknown application. The next slot of each is
     /// after `wall`, the wall clock.
-    #[must_use]
     pub fn crons(&self, application: ApplicationId, wall: Timestamp) -> Option<Vec<CronView>> {
         let application = self.applications.get(&application)?;
         let number = application.crons_version.or(application.current);
@@ -138,7 +134,6 @@ impl State {
     }
 
     /// Runs of an application, or of one of its crons, newest first, with IDs below `before`.
-    #[must_use]
     pub fn cron_runs(
         &self,
         application: ApplicationId,
@@ -168,7 +163,6 @@ impl State {
     }
 
     /// Every cron of a current version that has failed often enough in a row to alert people.
-    #[must_use]
     pub fn failing_crons(&self) -> Vec<(ApplicationId, FailingCron)> {
         self.applications
             .values()

@@ -129,7 +129,6 @@ impl Transition<'_> {
 
 impl Archive {
     /// True if these chains reach a later time than its own.
-    #[must_use]
     pub fn is_behind(&self, chains: &[Chain]) -> bool {
         self.chains.last().map(Chain::until) < chains.last().map(Chain::until)
     }
@@ -177,7 +176,6 @@ impl Archive {
 impl Backups {
     /// Counts the oldest chains that are too old, or exceed the limits. The newest one only expires if backups are
     /// turned off, and none does during a recovery.
-    #[must_use]
     pub fn expired_chains(&self, now: Timestamp) -> usize {
         let chains = &self.archive.chains;
         if self.archive.pending_recovery().is_some() {

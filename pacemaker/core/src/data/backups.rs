@@ -66,7 +66,6 @@ pub struct OrderBackup {
 
 impl OrderBackup {
     /// An order that involves no other service.
-    #[must_use]
     pub const fn new(application: ApplicationId, service: ServiceName, task: BackupTask) -> Self {
         Self {
             application,
@@ -223,7 +222,6 @@ impl BackupOrder {
 
 impl State {
     /// The orders that are pending.
-    #[must_use]
     pub fn wanted_backups(&self) -> Vec<DueBackup> {
         let all = self.applications.values().flat_map(|application| {
             application.backups.iter().filter_map(|(service, backups)| {

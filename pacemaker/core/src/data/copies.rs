@@ -20,7 +20,6 @@ use crate::state::State;
 
 impl State {
     /// The current copies, and then those that can be restored: the newest first, and one that failed its test last.
-    #[must_use]
     pub fn copies_of(&self, application: &Application, service: &ServiceName) -> Vec<DataCopy> {
         if self.check_backed_up(application, service).is_err() {
             return Vec::new();

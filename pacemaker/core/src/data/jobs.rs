@@ -32,7 +32,6 @@ fn only_step(kind: JobKind) -> StepName {
 
 impl State {
     /// The running job of an order, or without a number, of a recovery.
-    #[must_use]
     pub fn job_of_order(
         &self,
         application: ApplicationId,
@@ -64,7 +63,6 @@ impl State {
     }
 
     /// An order, unless it has ended.
-    #[must_use]
     pub fn pending_order(
         &self,
         application: ApplicationId,

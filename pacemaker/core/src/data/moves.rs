@@ -181,7 +181,6 @@ impl State {
     }
 
     /// The node that has the data of a service, and the name of that data. None for a server from an offer.
-    #[must_use]
     pub fn node_of_data(
         &self,
         application: ApplicationId,
@@ -224,7 +223,6 @@ Err(RejectionCode::Busy.with(reason))
     }
 
     /// True for a node whose heart does not respond, or that was removed.
-    #[must_use]
     pub fn is_silent(&self, node: NodeId) -> bool {
         let node = self.nodes.get(&node);
         node.is_none_or(|node| node.silent.contains(&Role::Heart))
@@ -232,7 +230,6 @@ Err(RejectionCode::Busy.with(reason))
 
     /// The state of an application on the node that its files moved to. Once a part of it runs, it has arrived,
     /// because that part may already have changed the files.
-    #[must_use]
     pub fn arrival_progress(&self, application: ApplicationId) -> MoveProgress {
         let application = self.applications.get(&application);
         let Some((application, version)) =
@@ -297,7 +294,6 @@ Err(RejectionCode::Busy.with(reason))
     }
 
     /// True if nothing of an application is running.
-    #[must_use]
     pub fn is_stopped(&self, application: ApplicationId) -> bool {
         let versions = self.versions_of(application);
         let application = self.applications.get(&application);

@@ -13,7 +13,6 @@ use crate::state::State;
 
 impl State {
     /// The machine or server without which an order cannot proceed, and what to do about it.
-    #[must_use]
     pub fn blocker_of(&self, due: &DueBackup) -> Option<String> {
         if matches!(due.order.kind, OrderKind::Adopt(_)) {
             return None;
@@ -159,7 +158,6 @@ self.typed(server.id), advice.unwrap_or_default()
     }
 
     /// What one of them is doing or waiting for.
-    #[must_use]
     pub fn progress_of(&self, job: JobId) -> Option<String> {
         Some(self.describe_data_job(self.data_jobs.get(&job)?))
     }

@@ -123,7 +123,6 @@ impl State {
     }
 
     /// True if a single voter is worth a warning, because the cluster once had more and the risk is not accepted.
-    #[must_use]
     pub fn expects_redundancy(&self) -> bool {
         (self.was_redundant || self.has_redundant_pacemakers())
             && !self.cluster_backups.is_risk_accepted
@@ -165,7 +164,6 @@ impl State {
     }
 
     /// Everything that the loss of one machine would destroy, unless an administrator has accepted that.
-    #[must_use]
     pub fn copy_problems(&self, now: Timestamp) -> Vec<String> {
         if self.cluster_backups.is_risk_accepted {
             return Vec::new();
@@ -221,7 +219,6 @@ impl State {
 
     /// The services whose backups are all on the machine that has their data. One without backups is new, or its users
     /// want none.
-    #[must_use]
     fn problems_of_services_on_one_node(&self) -> Vec<String> {
         let mut by_remedy: BTreeMap<(NodeId, String), Vec<String>> = BTreeMap::new();
         for (application, service, _) in self.all_backups() {

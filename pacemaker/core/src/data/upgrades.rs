@@ -335,14 +335,12 @@ impl Application {
 
 impl State {
     /// The upgrade of a server that is in progress, with the server's service.
-    #[must_use]
     pub fn upgrade_of(&self, server: ApplicationId) -> Option<(&ServiceReference, &Upgrade)> {
         let server = self.applications.get(&server)?;
         server.serves.as_ref().zip(server.upgrade.as_deref())
     }
 
     /// True while a backup, a restore or an import needs the server of a service.
-    #[must_use]
     pub fn has_order(&self, serves: &ServiceReference) -> bool {
         let backups = self.backups_of(serves.application, &serves.service);
         backups.is_some_and(|backups| backups.wanted.is_some())

@@ -91,7 +91,6 @@ impl Baseline {
     }
 
     /// The effects of the commands that have been applied since.
-    #[must_use]
     pub fn compare(&self, state: &State, reports: &NodeReports) -> Vec<Difference> {
         let effects = match state.deployed_to(&self.workspace, &self.name) {
             Some(application) => self.effects(state, application, reports),

@@ -178,7 +178,6 @@ impl Definition {
     }
 
     /// The types that run the repository of an image, or else the only type with an image from a registry.
-    #[must_use]
     pub fn types_for_image(&self, image: &str) -> Vec<InstanceTypeName> {
         let mut all: Vec<_> = self
             .types()

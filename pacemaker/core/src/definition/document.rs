@@ -29,7 +29,6 @@ pub enum Unmentioned {
 
 impl Definition {
     /// The definition without its secrets.
-    #[must_use]
     pub fn export(self) -> ApplicationDocument {
         let images = self
             .types()

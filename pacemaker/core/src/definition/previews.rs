@@ -31,7 +31,6 @@ const SCRUB_TIMEOUT: Span = Span::seconds(3600);
 
 impl State {
     /// The workspace whose variables, policy and limits apply to an application: for a preview, its original's.
-    #[must_use]
     pub fn home_workspace(&self, application: &Application) -> Option<&Workspace> {
         self.workspaces.get(&self.home_of(application.workspace))
     }
@@ -48,7 +47,6 @@ impl State {
     }
 
     /// The idle previews whose originals have changed, each with its workspace.
-    #[must_use]
     pub fn outdated_previews(&self) -> Vec<(ApplicationId, WorkspaceStub)> {
         let all = self.applications.values().filter(|one| {
             self.supports(Feature::Previews) && one.current.is_some() && one.busy_with().is_none()

@@ -70,7 +70,6 @@ impl Transition<'_> {
 
 impl Application {
     /// True if the instances of a type do not run, because the application is stopped.
-    #[must_use]
     pub fn has_stopped(&self, spec: &InstanceTypeSpec) -> bool {
         self.stopped
             .is_some_and(|stopped| stopped != Stopped::Background || spec.standalone)

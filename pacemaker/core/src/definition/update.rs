@@ -49,7 +49,6 @@ impl State {
 
 impl Application {
     /// True while an update keeps its current release from running, and routers hold its requests.
-    #[must_use]
     pub fn is_updating(&self) -> bool {
         self.update
             .is_some_and(|update| update.stage > UpdateStage::Waiting)

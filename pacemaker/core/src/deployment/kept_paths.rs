@@ -164,7 +164,6 @@ impl State {
     }
 
     /// The newest protocol version that every pacemaker and every live heart has.
-    #[must_use]
     pub fn common_protocol(&self, reports: &NodeReports) -> ProtocolVersion {
         self.live_hearts(reports)
             .map(|(_, protocol)| protocol)

@@ -38,7 +38,6 @@ impl LogCommand for RecordTrouble {
 
 impl State {
     /// The state of an application. What visitors notice comes before what its developers are doing.
-    #[must_use]
     pub fn condition(&self, application: &Application) -> ConditionView {
         let is_switching = application.handover
             || application.is_held

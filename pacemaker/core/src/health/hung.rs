@@ -24,14 +24,12 @@ const UNANSWERED_MIN: u64 = 3;
 
 /// The pause after so many restarts of an application's instances: from ten seconds to about ten minutes. If they wait
 /// for a dead database, restarts do not help.
-#[must_use]
 pub fn restart_delay(restarts: u32) -> Span {
     Span::seconds(5 << restarts.min(7))
 }
 
 impl State {
     /// The instances that seem to hang, by application, each with its silence. A request must still confirm that.
-    #[must_use]
     pub fn hang_suspects(
         &self,
         reports: &NodeReports,
@@ -65,7 +63,6 @@ impl State {
     }
 
     /// The exclusive instances that must end before a rollback can start their successors.
-    #[must_use]
     pub fn rollback_blockers(&self) -> Vec<PageSource> {
         let waiting = self.applications.values().filter(|one| {
             one.handover

@@ -49,7 +49,6 @@ pub struct PagePair {
 }
 
 /// The time for which a new release may give this response; none if it is acceptable.
-#[must_use]
 pub fn grace_period(response: &PageResponse, warm_up: Span) -> Option<Span> {
     match response.status {
         // A release may begin to ask for a password, or to limit requests.
@@ -115,7 +114,6 @@ impl LogCommand for RecordPages {
 
 impl State {
     /// The jobs whose instances run, and that wait for their pages.
-    #[must_use]
     pub fn due_pages(&self) -> Vec<DuePages> {
         self.applications
             .values()

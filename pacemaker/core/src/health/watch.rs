@@ -53,7 +53,6 @@ impl LogCommand for FailRelease {
 
 impl State {
     /// The watch of an application, while it could go back.
-    #[must_use]
     pub fn watch_of(&self, id: ApplicationId) -> Option<ReleaseWatch> {
         let application = self.applications.get(&id)?;
         let watch = application.watch?;
@@ -80,7 +79,6 @@ impl State {
 
     /// The requests that show whether the baseline would do better: those that have just failed in the current release,
     /// or else its front pages. Empty if the baseline does not run.
-    #[must_use]
     pub fn counter_checks(
         &self,
         id: ApplicationId,

@@ -30,7 +30,6 @@ pub(super) struct PlacedInstance {
 
 impl State {
     /// What a node should run. `term` is the leader's.
-    #[must_use]
     pub fn assignment(&self, node: NodeId, term: u64) -> Option<Assignment> {
         let record = self.nodes.get(&node)?;
         Some(Assignment {
@@ -58,7 +57,6 @@ impl State {
     }
 
     /// The cluster's ID. Empty until it is initialized.
-    #[must_use]
     pub fn cluster_id(&self) -> String {
         self.cluster()
             .map_or_else(String::new, |(id, _)| id.to_owned())

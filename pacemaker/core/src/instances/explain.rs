@@ -13,7 +13,6 @@ use crate::state::State;
 
 impl State {
     /// Answers `pm why` for an instance.
-    #[must_use]
     pub fn explain_instance(
         &self,
         instance: InstanceId,
@@ -186,7 +185,6 @@ impl State {
     }
 
     /// An application as an argument of `pm`: with its workspace, unless that is the default.
-    #[must_use]
     pub fn typed(&self, application: ApplicationId) -> String {
         let Some(application) = self.applications.get(&application) else {
             return String::new();

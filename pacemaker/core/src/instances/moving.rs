@@ -105,7 +105,6 @@ impl State {
     }
 
     /// The progress of an instance's move.
-    #[must_use]
     pub fn move_progress(&self, instance: InstanceId) -> MoveProgress {
         match self
             .instances

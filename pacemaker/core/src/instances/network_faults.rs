@@ -14,7 +14,6 @@ const INSTANCES_NAMED_MAX: usize = 5;
 
 impl State {
     /// What requests do not reach, one sentence for each node.
-    #[must_use]
     pub fn describe_network_faults(&self, reports: &NodeReports) -> Vec<String> {
         let mut faults: BTreeMap<(NodeId, &BTreeSet<NodeId>), Vec<InstanceId>> = BTreeMap::new();
         for instance in self.instances.values() {

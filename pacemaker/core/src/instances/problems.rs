@@ -11,7 +11,6 @@ const PROBLEMS_MAX: usize = 20;
 
 impl State {
     /// One sentence for each type with a problem, with the command that helps.
-    #[must_use]
     pub fn problems_of_instances(&self, reports: &NodeReports) -> Vec<String> {
         let groups = self.type_groups();
         let problems = groups.iter().filter_map(|group| {

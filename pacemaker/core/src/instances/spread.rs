@@ -65,7 +65,6 @@ struct Model<'a> {
 
 impl State {
     /// The moves that spread each type over the nodes, and then even out the number of instances on the nodes.
-    #[must_use]
     pub fn rebalancing(&self, reports: &NodeReports) -> Vec<InstanceMove> {
         let mut groups = self.type_groups();
         let mut model = Model::of(self, reports, &groups);
@@ -84,7 +83,6 @@ impl State {
     }
 
     /// The next move that spreads one type.
-    #[must_use]
     pub fn next_spreading_move(
         &self,
         key: &TypeKey,
@@ -97,7 +95,6 @@ impl State {
     }
 
     /// The types that have all their instances on one node, although another could run some.
-    #[must_use]
     pub fn crowded_types(&self) -> Vec<TypeKey> {
         let groups = self.type_groups().into_iter();
         let crowded = groups.filter(|group| self.is_crowded(group) && self.may_move(group));

@@ -159,7 +159,6 @@ impl LogCommand for ContinueIsolation {
 
 impl State {
     /// The restart that is due, if any. An application that is busy waits until it is idle.
-    #[must_use]
     pub fn next_isolation_restart(&self) -> Option<ContinueIsolation> {
         if self.is_restarting_for_isolation() {
             return None;

@@ -10,7 +10,6 @@ use crate::state::State;
 
 impl State {
     /// The setting, its exceptions and its problems.
-    #[must_use]
     pub fn isolation_view(&self) -> IsolationView {
         let isolation = &self.network.isolation;
         let applications = self.applications.values();
@@ -42,7 +41,6 @@ impl State {
     }
 
     /// The problems, one sentence each.
-    #[must_use]
     pub fn isolation_problems(&self) -> Vec<String> {
         let Some(is_on) = self.network.isolation.is_on else {
             return self.undecided_isolation().into_iter().collect();

@@ -15,7 +15,6 @@ use crate::state::State;
 
 impl State {
     /// Answers `pm why` for a job.
-    #[must_use]
     pub fn explain_job(&self, job: JobId, reports: &NodeReports) -> Option<Explanation> {
         let record = self.jobs.get(&job)?;
         let job = &record.job;

@@ -22,7 +22,6 @@ pub const VOTERS_MAX: usize = 5;
 ///
 /// `caught_up` are learners whose log is as complete as the voters'. Those with the lowest IDs are promoted, so that
 /// every leader makes the same choice.
-#[must_use]
 pub fn wanted_voters(voters: &BTreeSet<NodeId>, caught_up: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Some(missing) = next_odd(voters.len()).checked_sub(voters.len()) else {
         return BTreeSet::new();
@@ -37,7 +36,6 @@ pub fn wanted_voters(voters: &BTreeSet<NodeId>, caught_up: &BTreeSet<NodeId>) ->
 /// True if `node` may be removed, because a majority of the remaining voters is alive.
 ///
 /// A learner may always be removed, and the only voter never.
-#[must_use]
 pub fn may_remove(voters: &BTreeSet<NodeId>, live: &BTreeSet<NodeId>, node: NodeId) -> bool {
     if !voters.contains(&node) {
         return true;

@@ -35,7 +35,6 @@ impl State {
     }
 
     /// The runtimes that a manifest may request: every version that a node offers.
-    #[must_use]
     pub fn runtimes(&self) -> Vec<RuntimeView> {
         let mut nodes: BTreeMap<(&str, Vec<u64>, &str), u64> = BTreeMap::new();
         for node in self.instance_nodes(None) {
@@ -76,7 +75,6 @@ impl State {
     }
 
     /// True if a node that takes work has this ability.
-    #[must_use]
     pub fn has_capability(&self, ability: Capability) -> bool {
         self.nodes
             .values()

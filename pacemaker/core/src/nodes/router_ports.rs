@@ -52,7 +52,6 @@ impl LogCommand for RecordRouterPorts {
 
 impl RecordRouterPorts {
     /// The command for a router's report, if the state can record its ports, and has others.
-    #[must_use]
     pub fn if_new(state: &State, node: NodeId, report: &RouterReport) -> Option<Self> {
         let (known, ports) = (state.nodes.get(&node)?, report.ports?);
         let tcp_ports = if state.supports(Feature::Isolation) {
@@ -71,7 +70,6 @@ impl RecordRouterPorts {
 
 impl State {
     /// The ports of most routers; on a tie, those of the oldest node. `configured` is used until a router has reported.
-    #[must_use]
     pub fn router_ports(&self, configured: RouterPorts) -> RouterPorts {
         let mut votes: BTreeMap<RouterPorts, (usize, Reverse<NodeId>)> = BTreeMap::new();
         for node in self.nodes_with_role(Role::Router) {

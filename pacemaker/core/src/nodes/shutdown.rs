@@ -47,7 +47,6 @@ impl State {
     ///
     /// One that is being drained counts too. If all machines shut down together, the last one is then drained as well,
     /// and the others do not wait for it to take their instances.
-    #[must_use]
     pub fn has_other_serving_node(&self, id: NodeId) -> bool {
         self.nodes.values().any(|other| {
             other.node.id != id
@@ -58,7 +57,6 @@ impl State {
 
     /// The number of instances that run on a node and could run on another. Instances with data there cannot, unless
     /// they have a standby.
-    #[must_use]
     pub fn movable_instances_on(&self, id: NodeId) -> usize {
         let can_move = |instance: &&Instance| {
             let application = self.applications.get(&instance.application);

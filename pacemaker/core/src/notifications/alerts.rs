@@ -91,7 +91,6 @@ pub struct MachineProblem {
 
 impl MachineProblem {
     /// A problem of one machine.
-    #[must_use]
     pub const fn of(node: NodeId, text: String) -> Self {
         Self {
             node: Some(node),
@@ -100,7 +99,6 @@ impl MachineProblem {
     }
 
     /// A problem of the whole group.
-    #[must_use]
     pub fn general(text: impl Into<String>) -> Self {
         Self {
             node: None,
@@ -111,7 +109,6 @@ impl MachineProblem {
 
 impl State {
     /// The problems of applications and certificates. `now` is the wall clock.
-    #[must_use]
     pub fn alerts(&self, now: Timestamp) -> Vec<Alert> {
         let jobs = self
             .jobs
@@ -200,7 +197,6 @@ impl State {
 
     /// One alert for each machine that has problems. A dead machine has several, and also explains those of the whole
     /// group.
-    #[must_use]
     pub fn machine_alerts(&self, problems: &[MachineProblem]) -> Vec<Alert> {
         let mut by_node: BTreeMap<Option<NodeId>, Vec<&str>> = BTreeMap::new();
         for problem in problems {
@@ -249,7 +245,6 @@ impl State {
     }
 
     /// The alert about an application whose automatic image updates fail.
-    #[must_use]
     pub fn image_update_alert(&self, id: ApplicationId, reason: &str) -> Option<Alert> {
         let typed = self.typed(id);
         let text = format!("{reason}\n`pm deploy {typed} --pull` looks for newer images now.");

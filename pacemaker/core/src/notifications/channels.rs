@@ -124,7 +124,6 @@ impl LogCommand for SetHeartbeat {
 
 impl State {
     /// The monitor to call now. A cluster without a router or a heart serves no visitor, so it stays silent.
-    #[must_use]
     pub fn due_heartbeat(&self) -> Option<&Heartbeat> {
         let has = |role| self.nodes.values().any(|node| node.is_reporting(role));
         self.notifications
@@ -134,7 +133,6 @@ impl State {
     }
 
     /// Everything about notifications.
-    #[must_use]
     pub fn notifications(&self) -> &Notifications {
         &self.notifications
     }
@@ -146,7 +144,6 @@ impl State {
     }
 
     /// A channel, unless its user, workspace or application was deleted.
-    #[must_use]
     pub fn channel(&self, id: ChannelId) -> Option<&Channel> {
         let channel = self.notifications.channels.get(&id)?;
         // A user who was invited later under the same name may be another person.
@@ -160,7 +157,6 @@ impl State {
     }
 
     /// The channel with this subscription.
-    #[must_use]
     pub fn channel_of(&self, subscription: &Subscription) -> Option<ChannelId> {
         let found = self
             .channels()
@@ -169,7 +165,6 @@ impl State {
     }
 
     /// A channel as the API shows it.
-    #[must_use]
     pub fn channel_view(&self, id: ChannelId) -> Option<ChannelView> {
         let channel = self.channel(id)?;
         let (workspace, application) = self.scope_names(channel.subscription.scope);
@@ -188,7 +183,6 @@ impl State {
     }
 
     /// True if a channel may be told about something at this place.
-    #[must_use]
     pub fn concerns(&self, subscription: &Subscription, scope: Scope) -> bool {
         let may_see = |name| {
             let grants = self
@@ -203,7 +197,6 @@ impl State {
     }
 
     /// One sentence for each channel whose messages cannot be delivered.
-    #[must_use]
     pub fn problems_of_channels(&self) -> Vec<String> {
         let shared = self
             .channels()

@@ -13,7 +13,6 @@ use crate::state::State;
 impl State {
     /// True if nothing shows that a problem has ended, although there is no alert with its cause. `served` are the
     /// applications for which routers have recently counted requests.
-    #[must_use]
     pub fn is_undecided(&self, cause: &str, served: &BTreeSet<ApplicationId>) -> bool {
         let mut parts = cause.split('/');
         let (Some("application"), Some(id), Some(part)) =

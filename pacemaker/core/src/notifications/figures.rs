@@ -37,7 +37,6 @@ pub struct Traffic {
 
 impl Traffic {
     /// The state of an application with these requests, if they fail or are slow.
-    #[must_use]
     pub fn trouble(self) -> Option<ConditionView> {
         let Self {
             requests,
@@ -66,7 +65,6 @@ impl Traffic {
     }
 
     /// True for enough requests that went well to show that a trouble is over.
-    #[must_use]
     pub const fn is_good(self) -> bool {
         self.requests >= REQUESTS_THRESHOLD && self.errors == 0 && self.median_us < SLOW_US
     }
@@ -74,7 +72,6 @@ impl Traffic {
 
 impl State {
     /// The alert about an application's requests, if they fail or are slow.
-    #[must_use]
     pub fn traffic_alert(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
         let (ConditionView { state, reason }, typed) = (traffic.trouble()?, self.typed(id));
         let (summary, advice) = if state == Condition::Slow {
@@ -102,7 +99,6 @@ impl State {
     }
 
     /// The alerts about log drains that keep failing.
-    #[must_use]
     pub fn log_drain_alerts(&self, reports: &NodeReports) -> Vec<Alert> {
         let all = self.log_drains.by_application.iter();
         let drains = all.flat_map(|(id, drains)| drains.iter().map(|drain| (*id, drain)));
@@ -122,7 +118,6 @@ impl State {
 }
 
 /// The cause of the forecast for a node.
-#[must_use]
 pub fn forecast_cause(node: NodeId) -> String {
     format!("forecast/{node}")
 }
@@ -131,7 +126,6 @@ pub fn forecast_cause(node: NodeId) -> String {
 ///
 /// The rate is the median of the changes from day to day. So neither a nightly backup that is deleted again nor one large
 /// upload looks like a trend.
-#[must_use]
 pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     let per_day = usize::try_from(DAY.0.checked_div(step.0)?).ok()?;
     let free: Vec<Option<u64>> = series

@@ -12,7 +12,6 @@ use crate::state::State;
 
 impl State {
     /// [`Self::held_commit`] without the repository's address and errors, which only developers may see.
-    #[must_use]
     pub fn redacted_held_commit(&self, id: ApplicationId) -> Option<HeldCommit> {
         let mut held = self.held_commit(id)?;
         let show = ("show", "has the details");

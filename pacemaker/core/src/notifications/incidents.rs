@@ -69,7 +69,6 @@ impl LogCommand for RecordDelivery {
 
 impl State {
     /// The channels that should be told about a problem, and have not been.
-    #[must_use]
     pub fn unnotified(&self, alert: &Alert) -> BTreeSet<ChannelId> {
         let incidents = &self.notifications.incidents;
         let known = incidents.get(&alert.notification.cause);

@@ -15,7 +15,6 @@ const INTERVAL: Span = Span::seconds(7 * 24 * 3_600);
 
 impl State {
     /// The reminder, if something is out of date and the last reminder is a week old.
-    #[must_use]
     pub fn outdated_alert(&self, reports: &NodeReports, now: Timestamp) -> Option<Alert> {
         let last = self.notifications.incidents.get(OUTDATED);
         let is_recent = last

@@ -249,7 +249,6 @@ impl NodeReports {
 impl State {
     /// The instances that each router should check, because another router cannot connect to them, because they
     /// show where a replacement could go, or because they replace a moving instance.
-    #[must_use]
     pub fn router_probes(&self, reports: &NodeReports) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
         let mut probes = self.suspect_probes(reports);
         let moving = self

@@ -163,7 +163,6 @@ fn not_corrected(rejection: &Rejection) -> PlanItem {
 }
 
 /// The warning for databases that a deployment has found, but could not keep.
-#[must_use]
 pub fn not_kept(reason: &str) -> PlanItem {
     PlanItem::warning(format!(
         "could not keep its data, which the next deployment replaces: {reason}"
@@ -185,7 +184,6 @@ impl State {
     }
 
     /// The deployments that wait for a [correction](Self::correction) or a [visit](Self::due_visit).
-    #[must_use]
     pub fn due_first_starts(&self) -> Vec<JobId> {
         let is_due = |work: &FirstStart| {
             matches!(
@@ -199,7 +197,6 @@ impl State {
     }
 
     /// The visit that a deployment waits for.
-    #[must_use]
     pub fn due_visit(&self, job: JobId) -> Option<DueVisit> {
         let work = self
             .first_start(job)
@@ -214,7 +211,6 @@ impl State {
     }
 
     /// The command for a first start that has failed, and waits for its correction.
-    #[must_use]
     pub fn correction(&self, job: JobId) -> Option<ContinueFirstStart> {
         let FirstStartStage::Correcting(failure) = &self.first_start(job)?.stage else {
             return None;

@@ -107,14 +107,12 @@ impl State {
     }
 
     /// The rebalancing that waits for its next move.
-    #[must_use]
     pub fn due_rebalancing(&self) -> Option<JobId> {
         let (job, work) = self.rebalancing_job()?;
         work.moving.is_none().then_some(job)
     }
 
     /// The command that continues it. None while a new leader lacks reports, without which nothing seems movable.
-    #[must_use]
     pub fn continue_rebalancing(&self, reports: &NodeReports) -> Option<ContinueRebalancing> {
         let job = self.due_rebalancing()?;
         let mut hearts = self

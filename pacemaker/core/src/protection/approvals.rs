@@ -163,7 +163,6 @@ impl State {
     }
 
     /// True if an open request would make this user an approver.
-    #[must_use]
     pub fn is_proposed_approver(&self, user: &UserName, now: Timestamp) -> bool {
         // Older pacemakers stored only the text, in words that never change.
         let is_named = |detail: &String| {
@@ -178,14 +177,12 @@ impl State {
     }
 
     /// The open request with this digest.
-    #[must_use]
     pub fn open_request(&self, fingerprint: &Digest, now: Timestamp) -> Option<&ApprovalRequest> {
         self.open_requests(now)
             .find(|request| request.fingerprint == *fingerprint)
     }
 
     /// True if this repetition of a request may be carried out.
-    #[must_use]
     pub fn is_approved(&self, repetition: &UseApproval, now: Timestamp) -> bool {
         self.approvals
             .requests

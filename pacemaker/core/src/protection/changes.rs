@@ -56,7 +56,6 @@ fn summarize(before: &Definition, wanted: &Definition) -> Option<String> {
 
 impl State {
     /// The points that are needed before this state becomes `after`, by their protected applications.
-    #[must_use]
     pub fn points_before(&self, after: &Self) -> BTreeMap<ApplicationId, NeededPoint> {
         let mut points = BTreeMap::new();
         for new in after
@@ -131,7 +130,6 @@ impl State {
 
     /// A protected application that would lose a value of its workspace. No undo could give it back for good, because
     /// that would change what the other applications get.
-    #[must_use]
     pub fn loses_workspace_value(
         &self,
         stub: &WorkspaceStub,
@@ -157,7 +155,6 @@ impl State {
     }
 
     /// A protected application whose approvals are announced on a channel that is shared, or is an approver's.
-    #[must_use]
     pub fn announced_on(&self, id: ChannelId) -> Option<ApplicationId> {
         let channel = &self.notifications.channels.get(&id)?.subscription;
         let is_read = channel

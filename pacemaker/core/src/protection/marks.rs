@@ -57,7 +57,6 @@ impl LogCommand for MarkPoint {
 
 impl State {
     /// The point that [`MarkPoint`] would make now. With a gap, it makes none.
-    #[must_use]
     pub fn plan_mark(&self, id: ApplicationId, now: Timestamp) -> PointPlan {
         let application = self.applications.get(&id);
         let mut plan = application.map_or_else(PointPlan::default, |application| {

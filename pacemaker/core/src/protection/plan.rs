@@ -81,19 +81,16 @@ pub enum GapHandling {
 
 impl PointPlan {
     /// True if nothing more is needed.
-    #[must_use]
     pub const fn is_ready(&self) -> bool {
         self.to_back_up.is_empty() && self.busy.is_none()
     }
 
     /// False if a limit leaves no room for the point itself.
-    #[must_use]
     pub fn is_possible(&self) -> bool {
         self.gaps.iter().all(|gap| gap.service.is_some())
     }
 
     /// The reasons of the gaps with this consequence, if there are any.
-    #[must_use]
     pub fn reasons(&self, handling: GapHandling) -> Option<String> {
         let gaps = self.gaps.iter().filter(|gap| gap.handling == handling);
         let reasons: Vec<&str> = gaps.map(|gap| gap.reason.trim_end_matches('.')).collect();
@@ -156,7 +153,6 @@ impl Backups {
 
 impl State {
     /// The point that a request would get now.
-    #[must_use]
     pub fn plan_point(&self, request: &PointRequest, now: Timestamp) -> PointPlan {
         let application = self.applications.get(&request.application);
         let Some((application, protection)) =
@@ -274,7 +270,6 @@ impl State {
     }
 
     /// The time of an application's newest point, which the archives of its services must reach.
-    #[must_use]
     pub fn newest_point(&self, id: ApplicationId) -> Option<Timestamp> {
         let protection = self.applications.get(&id)?.protection.as_ref()?;
         protection.points.last().map(|point| point.at)

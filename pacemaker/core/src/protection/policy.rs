@@ -141,7 +141,6 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
 
 impl Policy {
     /// The policy of an endpoint; none if it must be listed, but is not.
-    #[must_use]
     pub fn declared(method: &str, path: &str, access: Access) -> Option<Self> {
         let listed = Self::listed().find(|(_, endpoint)| *endpoint == (method, path));
         listed.map(|(policy, _)| policy).or_else(|| {
@@ -167,7 +166,6 @@ impl Policy {
     }
 
     /// Its name in the OpenAPI document.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Free => "none",

@@ -356,7 +356,6 @@ impl Application {
     }
 
     /// The job that other changes must wait for.
-    #[must_use]
     pub fn busy_with(&self) -> Option<JobId> {
         self.procedure.or(self.job)
     }
@@ -472,7 +471,6 @@ impl Application {
     }
 
     /// The version that hostnames lead to.
-    #[must_use]
     pub fn current_version(&self) -> Option<&Version> {
         self.versions.get(&self.current?)
     }
@@ -489,7 +487,6 @@ impl Application {
     }
 
     /// True for a version that another has replaced, and that runs only for an instant rollback.
-    #[must_use]
     pub fn is_standing_by(&self, version: VersionNumber) -> bool {
         let is_warm = self.warm.is_some_and(|warm| warm.version == version);
         let is_replaced = self.switch.is_some_and(|switch| {
@@ -499,7 +496,6 @@ impl Application {
     }
 
     /// True if a switch leads to a version with the same code, settings and services: a restart, or a rollback of one.
-    #[must_use]
     pub fn is_restart(&self, switch: Switch) -> bool {
         let content = |number: VersionNumber| {
             let version = self.versions.get(&number)?;
@@ -518,7 +514,6 @@ impl Application {
 
 impl Version {
     /// The definition of a type in the manifest.
-    #[must_use]
     pub fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
         self.types()
             .find(|instance_type| instance_type.name == *name)
@@ -550,14 +545,12 @@ impl Version {
     }
 
     /// The path of its package for its processes, if it has a sandbox.
-    #[must_use]
     pub fn home(&self) -> Option<String> {
         let home = self.spec.home.as_deref().unwrap_or(HOME);
         self.has_sandbox.then(|| home.to_owned())
     }
 
     /// The desired number of instances of a type, while the version has instances at all.
-    #[must_use]
     pub fn quantity(&self, name: &InstanceTypeName) -> u32 {
         self.quantities.get(name).copied().unwrap_or_default()
     }
@@ -579,7 +572,6 @@ pub struct VersionTarget {
 
 impl VersionTarget {
     /// Refers to a version of an application.
-    #[must_use]
     pub const fn new(application: ApplicationId, version: VersionNumber) -> Self {
         Self {
             application,

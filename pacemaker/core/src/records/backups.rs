@@ -102,7 +102,6 @@ pub struct BackupReadInfo {
 
 impl BackupReadInfo {
     /// The record of data from this time, which was not read by a backup.
-    #[must_use]
     pub fn dated(began: Timestamp) -> Box<Self> {
         Box::new(Self {
             began,
@@ -113,13 +112,11 @@ impl BackupReadInfo {
 
 impl Backup {
     /// The consistency of its files, if it has any.
-    #[must_use]
     pub fn consistency(&self) -> Option<&FileConsistency> {
         self.reading.as_ref()?.consistency.as_ref()
     }
 
     /// The time of its data. A large backup is complete much later.
-    #[must_use]
     pub fn data_time(&self) -> Timestamp {
         self.reading
             .as_ref()
@@ -127,7 +124,6 @@ impl Backup {
     }
 
     /// A backup that has no number yet.
-    #[must_use]
     pub fn new(at: Timestamp, content: PackageReference, location: BackupLocation) -> Self {
         Self {
             number: 0,
@@ -146,13 +142,11 @@ impl Backup {
     }
 
     /// True if it is somewhere else than the live data of its service.
-    #[must_use]
     pub fn outlives_live_data(&self) -> bool {
         self.is_stored() || self.left_on.is_some()
     }
 
     /// True if it was written to a file, and so outlives the machine of its service.
-    #[must_use]
     pub fn is_stored(&self) -> bool {
         !matches!(self.place, BackupLocation::Beside { .. })
     }

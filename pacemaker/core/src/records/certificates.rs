@@ -163,7 +163,6 @@ impl KnownCertificate {
 
 impl Authority {
     /// The name that distinguishes it from other authorities.
-    #[must_use]
     pub fn name(&self) -> String {
         match self {
             Self::Acme(acme) => acme.directory.clone(),
@@ -174,13 +173,11 @@ impl Authority {
 
 impl Certificates {
     /// True if no certificate or authority was ever recorded.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// The cluster's own authority, whether or not another one signs.
-    #[must_use]
     pub fn own_authority(&self) -> Option<&OwnAuthority> {
         match &self.authority {
             Some(Authority::Own(own)) => Some(own),
@@ -189,7 +186,6 @@ impl Certificates {
     }
 
     /// The certificate that the present authority signed for exactly this name.
-    #[must_use]
     pub fn signed_for(&self, name: &str) -> Option<&KnownCertificate> {
         let signer = self.authority.as_ref()?.name();
         self.known
@@ -198,7 +194,6 @@ impl Certificates {
     }
 
     /// The certificates that routers need, each with the names that it serves.
-    #[must_use]
     pub fn in_use(&self) -> Vec<(BTreeSet<String>, &KnownCertificate)> {
         let by_name = self.by_name();
         let all = self.known.values();
@@ -207,7 +202,6 @@ impl Certificates {
     }
 
     /// The best certificate of each hostname.
-    #[must_use]
     pub(crate) fn by_name(&self) -> ByName<'_> {
         let signer = self.authority.as_ref().map(Authority::name);
         let mut all: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
@@ -272,7 +266,6 @@ impl<'state> ByName<'state> {
 
 impl KnownCertificate {
     /// True if it covers this hostname or wildcard.
-    #[must_use]
     pub fn covers(&self, name: &str) -> bool {
         self.names.contains(name)
             || name

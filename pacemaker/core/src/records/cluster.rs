@@ -162,13 +162,11 @@ impl ClusterBackups {
 
     /// True if the backup that is due includes the services. Only an order can leave them to its author, and not
     /// after a failure, which it would hide.
-    #[must_use]
     pub const fn includes_services(&self) -> bool {
         self.order.is_none() || self.has_services || self.every.is_some() && self.failure.is_some()
     }
 
     /// True if no backup was ever ordered.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

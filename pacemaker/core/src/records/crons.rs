@@ -87,7 +87,6 @@ pub struct SlotSpan {
 
 impl CronRecord {
     /// Creates a cron whose first slot is the first after `now`.
-    #[must_use]
     pub fn from_now(now: Timestamp) -> Self {
         let mut record = Self::default();
         record.begin(now);
@@ -101,13 +100,11 @@ impl CronRecord {
     }
 
     /// True if its slots are decided up to a time far ahead of the wall clock.
-    #[must_use]
     pub fn is_ahead_of(&self, wall: Timestamp) -> bool {
         self.considered > wall.after(CRON_CLOCK_SLACK) || self.is_unseen && self.considered > wall
     }
 
     /// The end of the span of fired slots that contains this slot.
-    #[must_use]
     pub fn fired_until(&self, slot: Timestamp) -> Option<Timestamp> {
         let index = self.fired.partition_point(|span| span.last < slot);
         let span = self.fired.get(index)?;
@@ -115,7 +112,6 @@ impl CronRecord {
     }
 
     /// True if a slot may be decided: it is neither in the past nor fired.
-    #[must_use]
     pub fn is_open(&self, slot: Timestamp) -> bool {
         slot > self.considered && self.fired_until(slot).is_none()
     }
@@ -162,7 +158,6 @@ impl CronRecord {
     }
 
     /// True if no run may begin, because of the manifest's policy or too many active runs.
-    #[must_use]
     pub fn is_taken(&self, wall: Timestamp) -> bool {
         let Some(policy) = self.policy else {
             return true;
@@ -283,7 +278,6 @@ pub enum RunPhase {
 
 impl RunPhase {
     /// True if nothing follows, except a late report of a lost attempt.
-    #[must_use]
     pub fn is_final(self) -> bool {
         match self {
             Self::Waiting | Self::Running | Self::Backoff { .. } => false,
@@ -311,13 +305,11 @@ impl From<CronResult> for RunPhase {
 
 impl CronRun {
     /// True while this attempt is running. Its runner checks this before it continues.
-    #[must_use]
     pub fn is_running(&self, attempt: u32) -> bool {
         self.phase == RunPhase::Running && self.attempts == attempt
     }
 
     /// When the next attempt of a waiting run is due. Manual runs are due immediately.
-    #[must_use]
     pub fn due(&self) -> Option<Timestamp> {
         match self.phase {
             RunPhase::Waiting => Some(self.scheduled),
@@ -334,7 +326,6 @@ impl CronRun {
     }
 
     /// When the report of the latest attempt is long overdue.
-    #[must_use]
     pub fn deadline(&self) -> Timestamp {
         self.started
             .unwrap_or_default()
@@ -343,7 +334,6 @@ impl CronRun {
     }
 
     /// True if one of its times is further ahead of the wall clock than possible.
-    #[must_use]
     pub fn is_ahead_of(&self, wall: Timestamp) -> bool {
         let slack = wall.after(CRON_CLOCK_SLACK);
         if let RunPhase::Backoff { until } = self.phase {
@@ -354,7 +344,6 @@ impl CronRun {
 
     /// The delay between a failed attempt and the next. Not a `host::Backoff`: every pacemaker must derive the same
     /// time from the log, so the rule belongs to the protocol.
-    #[must_use]
     pub fn backoff(&self) -> Span {
         let doublings = self
             .attempts

@@ -60,7 +60,6 @@ pub struct Instance {
 
 impl Instance {
     /// True if it should run, but its node's load does not show yet what it needs.
-    #[must_use]
     pub fn is_starting(&self) -> bool {
         self.wants_process()
             && match self.seen.state {
@@ -76,13 +75,11 @@ impl Instance {
     }
 
     /// True if it runs, but is too slow for its load.
-    #[must_use]
     pub fn is_overloaded(&self) -> bool {
         self.seen.is_overloaded && self.seen.state == InstanceState::Running
     }
 
     /// True if its heart should keep a process of it running.
-    #[must_use]
     pub fn wants_process(&self) -> bool {
         self.assigned && self.goal == InstanceGoal::Running
     }

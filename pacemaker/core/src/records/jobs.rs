@@ -48,7 +48,6 @@ pub struct JobRecord {
 
 impl JobRecord {
     /// The current step: the first that has not succeeded, while the job runs.
-    #[must_use]
     pub fn step(&self) -> Option<StepName> {
         if self.job.state.is_final() {
             return None;

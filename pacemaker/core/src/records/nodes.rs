@@ -65,7 +65,6 @@ pub struct NodeRecord {
 
 impl NodeRecord {
     /// True if the node's description has this role.
-    #[must_use]
     pub fn has_role(&self, role: Role) -> bool {
         self.node.description.roles.contains(&role)
     }
@@ -76,7 +75,6 @@ impl NodeRecord {
     }
 
     /// True if the node may get new instances.
-    #[must_use]
     pub fn takes_instances(&self) -> bool {
         self.takes_work() && !self.lacks_isolation && !self.node.description.builds.is_reserved
     }
@@ -89,13 +87,11 @@ impl NodeRecord {
     }
 
     /// True if the node may get new builds.
-    #[must_use]
     pub fn takes_builds(&self) -> bool {
         self.takes_work() && !self.lacks_isolation && self.node.description.builds.at_once > 0
     }
 
     /// True if the node has a live heart, and is not being drained.
-    #[must_use]
     pub fn takes_work(&self) -> bool {
         self.is_reporting(Role::Heart) && !self.is_draining && self.node.state != NodeState::Stopped
     }

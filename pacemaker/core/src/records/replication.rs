@@ -39,7 +39,6 @@ pub enum StandbyPhase {
 
 impl Replication {
     /// The standby, if it may be promoted.
-    #[must_use]
     pub fn successor(&self) -> Option<NodeId> {
         self.standby.filter(|_| self.phase == StandbyPhase::InSync)
     }

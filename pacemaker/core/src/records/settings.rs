@@ -37,7 +37,6 @@ impl Value {
 pub type Imported = BTreeMap<String, Option<Digest>>;
 
 /// The key of a setting: `NAME` or `TYPE/NAME`.
-#[must_use]
 pub fn setting_key(of: Option<&InstanceTypeName>, name: &VariableName) -> String {
     of.map_or_else(|| name.to_string(), |of| format!("{of}/{name}"))
 }

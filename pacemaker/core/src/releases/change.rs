@@ -232,7 +232,6 @@ impl ChangeSettings {
 
 impl Application {
     /// The settings of the current version, or those for the first one.
-    #[must_use]
     pub fn settings(&self) -> &Settings<Value> {
         self.current_version()
             .map_or(&self.settings, |version| &version.settings)
@@ -242,7 +241,6 @@ impl Application {
 impl State {
     /// The command that gives an application of the same name in another workspace the settings that it lacks; none if
     /// it has them all.
-    #[must_use]
     pub fn settings_to_copy(
         &self,
         source: ApplicationId,

@@ -13,7 +13,6 @@ use crate::state::State;
 impl State {
     /// The settings that override a variable that a service sets in a version, each with that service. Without a
     /// version, this is about the first one, as far as its services are known.
-    #[must_use]
     pub fn overrides<'a>(
         &self,
         application: &Application,
@@ -29,7 +28,6 @@ impl State {
     }
 
     /// The variables that services set, each with its service.
-    #[must_use]
     pub fn service_variables<'a>(
         &self,
         application: &'a Application,
@@ -58,7 +56,6 @@ impl State {
 
 impl Application {
     /// The current version, or the newest one if none is current.
-    #[must_use]
     pub fn current_or_newest(&self) -> Option<&Version> {
         let newest = self.versions.values().next_back();
         self.current_version().or(newest)

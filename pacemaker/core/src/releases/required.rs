@@ -124,7 +124,6 @@ impl Version {
     }
 
     /// True if no process gets a setting, because each has only the variables under its `environment`.
-    #[must_use]
     pub fn ignores_setting(&self, name: &VariableName) -> bool {
         self.types().all(|spec| {
             self.used_names(spec)

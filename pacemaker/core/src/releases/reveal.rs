@@ -56,7 +56,6 @@ pub struct SealedVariables {
 
 impl Application {
     /// The variables among which `name` is: those of a type, or else those of the application or the first type with it.
-    #[must_use]
     pub fn variables_with(
         &self,
         name: &VariableName,

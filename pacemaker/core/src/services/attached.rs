@@ -326,7 +326,6 @@ impl State {
     }
 
     /// The credentials of a service in the application that owns it.
-    #[must_use]
     pub fn owner_credentials(&self, origin: &ServiceReference) -> Option<&Hidden<Value>> {
         let application = self.applications.get(&origin.application)?;
         let credentials = application.current_version()?.credentials.as_ref()?;
@@ -334,7 +333,6 @@ impl State {
     }
 
     /// The credentials of a service in all versions of an application.
-    #[must_use]
     pub fn all_credentials(
         &self,
         application: ApplicationId,

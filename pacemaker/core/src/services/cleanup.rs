@@ -222,7 +222,6 @@ impl Transition<'_> {
 
 impl State {
     /// The cleanups for applications that have changed since `since`, and for those whose services they use.
-    #[must_use]
     pub fn cleanups(&self, since: Generation) -> Vec<ServiceCleanup> {
         let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
@@ -238,7 +237,6 @@ impl State {
     }
 
     /// True while a cleanup is still needed.
-    #[must_use]
     pub fn wants_cleanup(&self, cleanup: &ServiceCleanup) -> bool {
         let application = self.applications.get(&cleanup.application);
         let is_target = |one: &ServiceCleanup| {

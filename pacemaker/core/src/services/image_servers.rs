@@ -17,7 +17,6 @@ use crate::transition::Transition;
 
 impl State {
     /// The managed server of a service, if it runs from an image.
-    #[must_use]
     pub fn image_server(&self, id: ApplicationId, service: &ServiceName) -> Option<&Application> {
         let kind = self.kind_by_name(self.applications.get(&id)?, service)?;
         self.server_of(id, service)

@@ -160,7 +160,6 @@ impl State {
     }
 
     /// Completes a short name such as `postgres`, unless an offer has that name.
-    #[must_use]
     pub fn full_plugin_name(&self, plugin: PluginName) -> PluginName {
         let mut names = service::names();
         let full =
@@ -284,13 +283,11 @@ impl State {
     }
 
     /// What is offered.
-    #[must_use]
     pub fn offers(&self) -> &Offers {
         &self.offers
     }
 
     /// The offers as the API shows them.
-    #[must_use]
     pub fn offer_views(&self) -> Vec<OfferView> {
         let offers = self.offers.iter();
         let view = |(name, offer): (&PluginName, &Offer)| {

@@ -11,7 +11,6 @@ use crate::state::State;
 
 impl State {
     /// One sentence for each server that cannot start again, with the commands that help.
-    #[must_use]
     pub fn problems_of_programs(&self, reports: &NodeReports) -> Vec<String> {
         let all = reports.hearts.iter().flat_map(|(node, heart)| {
             let missing = heart.report.missing_programs.iter();

@@ -219,7 +219,6 @@ impl State {
 
     /// Applications that may have an outdated address or password of a service: those that have changed since
     /// `since`, and those that share services with them.
-    #[must_use]
     pub fn maybe_outdated(&self, since: Generation) -> BTreeSet<ApplicationId> {
         let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
@@ -238,7 +237,6 @@ impl State {
     }
 
     /// True for an application whose current version has an outdated address or password.
-    #[must_use]
     pub fn is_outdated(&self, id: ApplicationId) -> bool {
         // A release would only wait for the restore, and keep the application busy.
         let application = self

@@ -236,7 +236,6 @@ impl LogCommand for RemoveServer {
 
 impl State {
     /// The source of a service. A service with a managed server keeps it, whatever is offered later.
-    #[must_use]
     pub fn source_of(&self, application: ApplicationId, service: &ServiceSpec) -> Source {
         let plugin = &service.plugin;
         if serverless().any(|free| free == plugin.as_str()) {
@@ -262,7 +261,6 @@ impl State {
     }
 
     /// The kind of a service, whatever its source: every Redis is a `paasmaker.service.redis`.
-    #[must_use]
     pub fn kind_of(&self, application: ApplicationId, service: &ServiceSpec) -> Option<PluginName> {
         match self.source_of(application, service) {
             Source::Free => Some(service.plugin.clone()),
@@ -282,7 +280,6 @@ impl State {
     }
 
     /// The state of a service's managed server.
-    #[must_use]
     pub fn server_state(&self, application: ApplicationId, service: &ServiceName) -> ServerState {
         let Some(server) = self.server_of(application, service) else {
             return ServerState::Absent;

@@ -49,7 +49,6 @@ impl Offer {
 
 impl State {
     /// An offer of shared storage that a workspace may use.
-    #[must_use]
     pub fn shared_storage_for(&self, workspace: &WorkspaceStub) -> Option<PluginName> {
         let mut offers = self.offers.iter();
         offers

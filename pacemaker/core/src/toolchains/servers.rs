@@ -104,7 +104,6 @@ impl Application {
 
 impl State {
     /// The reason why a service that is being added would not get the version that it names.
-    #[must_use]
     pub fn version_obstacle(
         &self,
         workspace: &WorkspaceStub,
@@ -132,7 +131,6 @@ impl State {
     }
 
     /// The toolchain for the new managed server of a service; none if it gets the node's program.
-    #[must_use]
     pub fn tool_for_server(
         &self,
         owner: ApplicationId,
@@ -174,7 +172,6 @@ impl State {
     }
 
     /// The last toolchain that a service's server had in a major version, and the nodes that can run it.
-    #[must_use]
     pub fn postgres_toolchain(
         &self,
         application: ApplicationId,

@@ -281,13 +281,11 @@ pub(super) fn no_user(name: &UserName) -> Rejection {
 
 impl State {
     /// Everyone who can log in, with their roles.
-    #[must_use]
     pub fn users(&self) -> &Users {
         &self.people
     }
 
     /// The roles of a user, including those of groups.
-    #[must_use]
     pub fn grants_of(&self, user: &User) -> Vec<Grant> {
         let groups = user.groups.iter();
         let group_grants = groups

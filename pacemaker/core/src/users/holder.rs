@@ -31,7 +31,6 @@ pub struct Holder {
 
 impl State {
     /// The holder of the secret with this SHA-256. None if it is unknown or belongs to a node.
-    #[must_use]
     pub fn holder(&self, hash: &str) -> Option<Holder> {
         if let Some(token) = self.tokens.get(hash) {
             let within = match &token.owner {

@@ -25,7 +25,6 @@ pub struct Rights {
 
 impl Rights {
     /// The rights of one grant.
-    #[must_use]
     pub fn of(grant: Grant) -> Self {
         Self {
             grants: vec![grant],
@@ -34,19 +33,16 @@ impl Rights {
     }
 
     /// True if they include the role anywhere.
-    #[must_use]
     pub fn has_in_any_scope(&self, role: UserRole) -> bool {
         self.all(|grants| grants.iter().any(|grant| grant.role >= role))
     }
 
     /// True if they allow the holder to see everything in the cluster.
-    #[must_use]
     pub fn can_see_all(&self) -> bool {
         self.all(|grants| grants.iter().any(|grant| grant.scope == Scope::Cluster))
     }
 
     /// True if nothing has been removed since: they still contain all of `before`.
-    #[must_use]
     pub fn includes(&self, before: &Self) -> bool {
         let has_all = |now: &[Grant], before: &[Grant]| before.iter().all(|one| now.contains(one));
         has_all(&self.grants, &before.grants)
@@ -63,7 +59,6 @@ impl Rights {
 
 impl State {
     /// True if the rights include the role for this scope.
-    #[must_use]
     pub fn allows(&self, rights: &Rights, role: UserRole, scope: Scope) -> bool {
         // Roles for an application also apply to its previews.
         let original = match scope {

@@ -7,7 +7,6 @@ use crate::state::State;
 
 impl State {
     /// True if `target` is part of `scope`.
-    #[must_use]
     pub fn covers(&self, scope: Scope, target: Scope) -> bool {
         match (scope, target) {
             (Scope::Cluster, _) => true,
@@ -23,13 +22,11 @@ impl State {
     }
 
     /// The scope of the workspace with this name.
-    #[must_use]
     pub fn workspace_scope(&self, stub: &WorkspaceStub) -> Option<Scope> {
         Some(Scope::Workspace(self.workspace_by_stub(stub)?.id))
     }
 
     /// The scope of a deployment: the existing application, or the workspace of a new one.
-    #[must_use]
     pub fn deployment_scope(&self, stub: &WorkspaceStub, name: &ApplicationName) -> Option<Scope> {
         let workspace = self.workspace_by_stub(stub)?.id;
         let application = self.application_by_name(workspace, name);
@@ -41,7 +38,6 @@ impl State {
     }
 
     /// The scope of a job.
-    #[must_use]
     pub fn job_scope(&self, job: JobId) -> Option<Scope> {
         let id = self.jobs.get(&job)?.job.application;
         Some(if id == common::job::CLUSTER {
@@ -52,7 +48,6 @@ impl State {
     }
 
     /// The scope of an instance, including a removed one that has left a log.
-    #[must_use]
     pub fn instance_scope(&self, instance: InstanceId) -> Option<Scope> {
         let placed = self
             .instances
@@ -68,13 +63,11 @@ impl State {
     }
 
     /// The scope of a cron's run.
-    #[must_use]
     pub fn run_scope(&self, run: RunId) -> Option<Scope> {
         Some(Scope::Application(self.cron_runs.get(&run)?.application))
     }
 
     /// The scope of a role as a suffix, such as " for `shop`".
-    #[must_use]
     pub fn describe_scope(&self, scope: Scope) -> String {
         if scope == Scope::Cluster {
             return " for the whole cluster".to_owned();
@@ -87,7 +80,6 @@ impl State {
     }
 
     /// The names of a scope: its workspace and its application.
-    #[must_use]
     pub fn scope_names(&self, target: Scope) -> (Option<WorkspaceStub>, Option<ApplicationName>) {
         let (workspace, application) = match target {
             Scope::Cluster => return (None, None),

@@ -109,7 +109,6 @@ impl LogCommand for RemoveSshKey {
 
 impl State {
     /// The key with this fingerprint.
-    #[must_use]
     pub fn ssh_key(&self, fingerprint: &str) -> Option<&SshKey> {
         let mut keys = self.people.ssh_keys.values();
         keys.find(|key| key.fingerprint == fingerprint)
@@ -117,7 +116,6 @@ impl State {
 
     /// The service that `ssh -L` names as `SERVICE.APP` or `SERVICE.APP.WORKSPACE`, among those that a user may open.
     /// If several workspaces have it, the short form means the default workspace.
-    #[must_use]
     pub fn forwarded_service(
         &self,
         host: &str,
@@ -145,7 +143,6 @@ impl State {
     }
 
     /// The workspace of a user's SSH sessions: the only one that the user has a role in, or else the default one.
-    #[must_use]
     pub fn session_workspace(&self, rights: &Rights) -> Option<WorkspaceStub> {
         let grants = rights.grants.iter();
         let mut granted = grants.map(|grant| self.scope_names(grant.scope).0);

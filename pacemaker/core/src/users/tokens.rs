@@ -224,14 +224,12 @@ impl LogCommand for RecordTokenUse {
 
 impl State {
     /// The token of a user or a program, by the SHA-256 of its secret.
-    #[must_use]
     pub fn access_token(&self, hash: &str) -> Option<&AccessToken> {
         self.tokens.get(hash)
     }
 
     /// True for the token of `pm up --restore`. Only root on a pacemaker's machine can create one, because no user or
     /// token can have the name of a node.
-    #[must_use]
     pub fn is_restore_token(&self, id: TokenId) -> bool {
         self.tokens.values().any(|token| {
             token.id == id
@@ -242,7 +240,6 @@ impl State {
     }
 
     /// All tokens, and whether the cluster's first token is still valid.
-    #[must_use]
     pub fn access_tokens(&self) -> (Vec<AccessToken>, bool) {
         let mut tokens: Vec<AccessToken> = self.tokens.values().cloned().collect();
         tokens.sort_by_key(|token| token.id);

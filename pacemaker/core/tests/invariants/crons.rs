@@ -16,7 +16,6 @@ use crate::state::State;
 
 impl State {
     /// The number of running requests of crons in the whole cluster.
-    #[must_use]
     pub fn active_cron_runs(&self) -> usize {
         self.cron_index.deadlines.len()
     }

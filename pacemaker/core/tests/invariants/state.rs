@@ -21,7 +21,6 @@ use crate::state::State;
 
 impl State {
     /// Describes every violated rule. Empty for a valid state.
-    #[must_use]
     pub fn invariants(&self) -> Vec<String> {
         [
             self.link_violations(),

@@ -13,7 +13,6 @@ use super::{Command, Cron, Draft, Language, Process, Program};
 const KEEP: &str = "  keep: [";
 
 /// A concluded manifest without its kept paths and services. Only the cluster knows whether the application needs them.
-#[must_use]
 pub fn without_suggestions(manifest: &str) -> String {
     let lines = manifest
         .split_inclusive('\n')

@@ -55,7 +55,6 @@ impl State {
     }
 
     /// The step of a job that waits for a search for data, and the instances to search.
-    #[must_use]
     pub fn due_search(&self, id: JobId) -> Option<(StepName, Vec<(InstanceId, NodeId)>)> {
         let record = self.jobs.get(&id)?;
         let (job, step) = (&record.job, record.step()?);

@@ -13,7 +13,6 @@ use crate::state::State;
 
 impl State {
     /// Why the newest commit of an application's branch is not live. None if it is live, or is being deployed.
-    #[must_use]
     pub fn held_commit(&self, application: ApplicationId) -> Option<HeldCommit> {
         let application = self.applications.get(&application)?;
         let repository = application.repository.as_deref()?;
@@ -164,7 +163,6 @@ impl Application {
     }
 
     /// True if a rollback or a manual deployment has replaced what the branch last deployed.
-    #[must_use]
     pub fn is_branch_replaced(&self) -> bool {
         match self.deployed_commit() {
             _ if self.repository.is_none() || self.current.is_none() => false,

@@ -102,7 +102,6 @@ impl LogCommand for RecordLook {
 
 impl State {
     /// Judges a look at an application's repository. None if it changes nothing, as most looks do.
-    #[must_use]
     pub fn judge_look(
         &self,
         id: ApplicationId,
@@ -223,13 +222,11 @@ impl LogCommand for RecordHook {
 
 impl Watch {
     /// True if the cluster looks at the repository even without a webhook.
-    #[must_use]
     pub const fn is_active(&self) -> bool {
         self.polls || self.waits_for_checks
     }
 
     /// The next request to the forge.
-    #[must_use]
     pub fn action(&self) -> ForgeAction {
         if !self.waits_for_checks {
             return ForgeAction::FindCommit;
@@ -327,7 +324,6 @@ impl Repository {
     }
 
     /// The error of the branch's last fetch, if that failed.
-    #[must_use]
     pub fn last_error(&self) -> Option<&FetchError> {
         let mut fetches = self.fetches.iter();
         fetches

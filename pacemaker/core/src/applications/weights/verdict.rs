@@ -20,7 +20,6 @@ const ERROR_MARGIN_PER_MILLE: u64 = 10;
 const LATENCY_MARGIN_MS: u64 = 100;
 
 /// The figures that show that `new` is worse than `current`; none if it is not.
-#[must_use]
 pub fn regression(new: &Point, current: &Point) -> Option<String> {
     let p95_ms = |point: &Point| point.p95_us.unwrap_or(0) / 1000;
     if more_errors(new, current) {
@@ -36,7 +35,6 @@ pub fn regression(new: &Point, current: &Point) -> Option<String> {
 }
 
 /// True if clearly more requests fail in `new`.
-#[must_use]
 pub fn more_errors(new: &Point, current: &Point) -> bool {
     let per_mille = |point: &Point| {
         point

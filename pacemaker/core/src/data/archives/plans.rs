@@ -37,7 +37,6 @@ pub enum ArchiveGoal {
 
 impl State {
     /// The services that have a managed PostgreSQL server.
-    #[must_use]
     pub fn archived_services(&self) -> Vec<(ApplicationId, ServiceName)> {
         let servers = self.applications.values();
         let served = servers.filter_map(|server| server.serves.as_ref());
@@ -48,7 +47,6 @@ impl State {
     }
 
     /// The managed server of a service, if it is a PostgreSQL.
-    #[must_use]
     pub fn postgres_server(
         &self,
         application: ApplicationId,
@@ -70,7 +68,6 @@ impl State {
     }
 
     /// The goal for the log of a service; none if it has no archive.
-    #[must_use]
     pub fn archive_goal(
         &self,
         application: ApplicationId,
@@ -101,7 +98,6 @@ impl State {
     }
 
     /// The bytes of all archives that pacemakers keep.
-    #[must_use]
     pub fn archived_bytes(&self) -> u64 {
         let all = self.all_backups();
         bytes_on_pacemakers(all.flat_map(|(_, _, backups)| backups.archive.files()))
@@ -110,7 +106,6 @@ impl State {
 
 impl Archive {
     /// True if a new chain must begin. A base backup is only worth its space once the log is larger.
-    #[must_use]
     pub fn needs_base(&self, now: Timestamp) -> bool {
         let chain = self.chains.last().filter(|_| self.head.is_some());
         let Some((base, log)) = chain.and_then(|chain| chain.files.split_first()) else {
@@ -131,14 +126,12 @@ impl Archive {
     }
 
     /// True if the newest chain alone exceeds the limits, which happens if no base backup succeeds.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         let newest = self.chains.last().map(std::slice::from_ref);
         newest.is_some_and(exceeds_limits)
     }
 
     /// The files that the next one must contain and replace. A recovery may still read them.
-    #[must_use]
     pub fn files_to_merge(&self) -> &[Backup] {
         let chain = self.chains.last();
         let unmerged = chain.and_then(|chain| {

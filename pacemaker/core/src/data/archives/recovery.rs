@@ -227,7 +227,6 @@ impl State {
     }
 
     /// The recoveries that are in progress.
-    #[must_use]
     pub fn pending_recoveries(&self) -> Vec<OrderRecovery> {
         let all = self
             .all_backups()
@@ -243,7 +242,6 @@ impl State {
 
     /// The nodes that can replay the log of a major version. The server's own node is first, because it has the
     /// extensions that the database uses.
-    #[must_use]
     pub fn replay_nodes(&self, order: &OrderRecovery, major: u32) -> Vec<NodeId> {
         let (kind, major) = (server(POSTGRES), major.to_string());
         let capable = self.nodes.values().filter(|node| {

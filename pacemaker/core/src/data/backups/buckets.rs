@@ -40,7 +40,6 @@ pub struct RecordRemovedObjects {
 
 impl Buckets {
     /// True if there has never been a bucket.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.last == 0
     }
@@ -123,14 +122,12 @@ impl LogCommand for RecordRemovedObjects {
 
 impl State {
     /// The buckets that have backups, and the one for new backups.
-    #[must_use]
     pub fn buckets(&self) -> &Buckets {
         &self.buckets
     }
 
     /// Objects that belong to no backup, by bucket. They are never used again, so a program with an older state may
     /// delete them too.
-    #[must_use]
     pub fn abandoned_objects(&self) -> BTreeMap<u32, BTreeSet<String>> {
         let needed = self.needed_objects();
         let abandoned = self.buckets.objects.iter().map(|(number, recorded)| {
@@ -144,7 +141,6 @@ impl State {
     }
 
     /// The objects that contain backups, each with the number of its bucket.
-    #[must_use]
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
         let cluster_backups = self.cluster_backups.all();
         let mut needed: BTreeSet<_> = cluster_backups
@@ -162,7 +158,6 @@ impl State {
     }
 
     /// The names of all known objects in any bucket.
-    #[must_use]
     pub fn known_objects(&self) -> BTreeSet<String> {
         let recorded = self.buckets.objects.values().flatten().cloned();
         let needed = self.needed_objects().into_iter();

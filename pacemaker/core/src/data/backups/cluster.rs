@@ -220,13 +220,11 @@ impl LogCommand for RecordClusterDownload {
 
 impl State {
     /// The cluster's own backups.
-    #[must_use]
     pub fn cluster_backups(&self) -> &ClusterBackups {
         &self.cluster_backups
     }
 
     /// True if a backup was ordered, or the schedule asks for one.
-    #[must_use]
     pub fn is_cluster_backup_due(&self, now: Timestamp) -> bool {
         let backups = &self.cluster_backups;
         let is_scheduled = |every| match (&backups.failure, backups.kept.last()) {
@@ -253,7 +251,6 @@ impl State {
     }
 
     /// The applications whose services must be backed up before the next backup of the cluster.
-    #[must_use]
     pub fn due_before_cluster_backup(&self, now: Timestamp) -> Vec<ApplicationId> {
         if !self.cluster_backups.includes_services()
             || !self.supports(Feature::CompleteClusterBackups)
@@ -282,7 +279,6 @@ impl State {
     }
 
     /// The backups as the API shows them.
-    #[must_use]
     pub fn cluster_backups_view(&self) -> ClusterBackupsView {
         let backups = &self.cluster_backups;
         let views = backups.all().rev().filter_map(|backup| {

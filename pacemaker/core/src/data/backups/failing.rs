@@ -18,7 +18,6 @@ const PROVEN_WITHIN: Span = Span::seconds(2 * 24 * 3_600);
 
 impl State {
     /// The services of an application whose last backup failed or is overdue.
-    #[must_use]
     pub fn failing_backups(
         &self,
         application: ApplicationId,
@@ -38,7 +37,6 @@ impl State {
     }
 
     /// The same for all applications, one sentence each.
-    #[must_use]
     pub fn problems_of_backups(&self, now: Timestamp) -> Vec<String> {
         let all = self.applications.values().flat_map(|application| {
             let workspace = self.workspaces.get(&application.workspace);

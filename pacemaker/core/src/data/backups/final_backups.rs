@@ -43,7 +43,6 @@ impl LogCommand for ExpireFinalBackups {
 
 impl State {
     /// True if a backup of a deleted service has been kept long enough.
-    #[must_use]
     pub fn has_expired_final_backups(&self, now: Timestamp) -> bool {
         let mut all = self.final_backups.iter();
         all.any(|one| one.backup.expires <= Some(now))
@@ -51,7 +50,6 @@ impl State {
     }
 
     /// True if a service is backed up before it is deleted.
-    #[must_use]
     pub fn needs_final_backup(&self, application: ApplicationId, service: &ServiceName) -> bool {
         self.supports(Feature::TemporaryBackups) && self.can_back_up(application, service)
     }

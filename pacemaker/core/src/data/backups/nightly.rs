@@ -41,7 +41,6 @@ pub struct NightlyUsage {
 
 impl NightlyUsage {
     /// The most that they may take: a quarter of what would be free without them.
-    #[must_use]
     pub fn budget(self, free: u64) -> u64 {
         free.saturating_add(self.total) / 4
     }
@@ -69,7 +68,6 @@ impl Application {
 
 impl Backups {
     /// The schedule in force for a kind of service that has nightly backups.
-    #[must_use]
     pub fn schedule(&self) -> Option<BackupPlan> {
         self.plan.or_else(|| (!self.is_off).then_some(NIGHTLY))
     }
@@ -112,14 +110,12 @@ impl State {
     }
 
     /// The same by the application's ID.
-    #[must_use]
     pub fn schedule(&self, id: ApplicationId, service: &ServiceName) -> Option<BackupPlan> {
         self.schedule_of(self.applications.get(&id)?, service)
     }
 
     /// The services whose nightly backup is due. `utc_offset` is that of the leader's time zone, in seconds. A backup
     /// that was missed is made as soon as possible.
-    #[must_use]
     pub fn due_nightly(
         &self,
         now: Timestamp,
@@ -145,7 +141,6 @@ impl State {
     }
 
     /// The disk space of nightly backups, if this service has them.
-    #[must_use]
     pub fn nightly_usage(&self, id: ApplicationId, service: &ServiceName) -> Option<NightlyUsage> {
         if self.backups_of(id, service)?.plan.is_some() {
             return None;
@@ -163,7 +158,6 @@ impl State {
     }
 
     /// The oldest nightly backups that free this many bytes, as far as each service keeps its newest.
-    #[must_use]
     pub fn surplus_backups(&self, mut bytes: u64) -> Vec<DeleteBackup> {
         let mut older = Vec::new();
         for (application, service, backups) in self

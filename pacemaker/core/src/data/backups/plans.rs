@@ -220,7 +220,6 @@ impl State {
     }
 
     /// The services that need a scheduled backup now.
-    #[must_use]
     pub fn due_backups(&self, now: Timestamp) -> Vec<(ApplicationId, ServiceName)> {
         let all = self.applications.values().flat_map(|application| {
             let due = application
@@ -237,7 +236,6 @@ impl State {
     }
 
     /// True if a backup of the service can be made: it has data, and a version of the application can reach that.
-    #[must_use]
     pub fn can_back_up(&self, application: ApplicationId, service: &ServiceName) -> bool {
         self.applications.get(&application).is_some_and(|known| {
             let mut services = known.services.iter();
@@ -251,7 +249,6 @@ impl State {
     }
 
     /// The backups of a service.
-    #[must_use]
     pub fn backups_of(
         &self,
         application: ApplicationId,

@@ -68,7 +68,6 @@ impl LogCommand for DeleteBackup {
 
 impl State {
     /// Replaced data that has been kept long enough.
-    #[must_use]
     pub fn expired_backups(&self, now: Timestamp) -> Vec<DeleteBackup> {
         let all = self
             .all_backups()
@@ -87,7 +86,6 @@ impl State {
     }
 
     /// Data next to the live data that must be deleted, with the orders that put it there.
-    #[must_use]
     pub fn discarded_data(&self) -> Vec<DueBackup> {
         let all = self.applications.values().flat_map(|application| {
             application.backups.iter().flat_map(|(service, backups)| {

@@ -93,7 +93,6 @@ impl LogCommand for RecordBackup {
 
 impl RecordBackup {
     /// The note about an order, without details.
-    #[must_use]
     pub fn of(
         due: &DueBackup,
         outcome: Result<Option<(PackageReference, BackupLocation)>, String>,

@@ -204,7 +204,6 @@ impl State {
     }
 
     /// True while the backup of a directory waits for those of databases, or a loaded backup for the others.
-    #[must_use]
     pub fn waits_for_set(&self, due: &DueBackup) -> bool {
         if due.order.loads_backup() {
             return due.order.stage == Some(OrderStage::Loaded);

@@ -174,7 +174,6 @@ impl Backups {
 
 impl State {
     /// The backups that should be tested now.
-    #[must_use]
     pub fn due_tests(&self, now: Timestamp) -> Vec<DueTest> {
         if !self.supports(Feature::TemporaryBackups) {
             return Vec::new();
@@ -204,7 +203,6 @@ impl State {
     }
 
     /// False while the service is needed for something else. A test that is running then ends without a result.
-    #[must_use]
     pub fn may_test(&self, id: ApplicationId, service: &ServiceName) -> bool {
         self.applications.get(&id).is_some_and(|application| {
             let backups = application.backups.get(service);

@@ -25,7 +25,6 @@ impl State {
 
     /// The other nodes that can get the files of an application, best first: that of its standby, then those with the
     /// fewest instances. For a standby, another zone counts more.
-    #[must_use]
     pub fn nodes_for_files(&self, id: ApplicationId) -> Vec<NodeId> {
         let Some(owner) = self.applications.get(&id) else {
             return Vec::new();
@@ -54,7 +53,6 @@ impl State {
 
     /// The node that is being drained, if the files of an application must leave it. A PostgreSQL with a standby moves
     /// by itself.
-    #[must_use]
     pub fn drained_node_of(&self, owner: &Application) -> Option<NodeId> {
         owner.data_node.filter(|node| {
             self.is_being_emptied(*node)
@@ -65,7 +63,6 @@ impl State {
     }
 
     /// The command that moves the files of an application.
-    #[must_use]
     pub fn move_of(&self, owner: ApplicationId, node: NodeId) -> Option<MoveFiles> {
         let (application, service) = self.service_with_files(owner)?;
         Some(MoveFiles {
@@ -76,7 +73,6 @@ impl State {
     }
 
     /// True while a user moves files from a node.
-    #[must_use]
     pub fn has_manual_move_from(&self, node: NodeId) -> bool {
         let mut orders = self.applications.values().flat_map(Application::orders);
         orders.any(|order| {
@@ -86,7 +82,6 @@ impl State {
     }
 
     /// True while files are leaving a node, or its drain has files or standbys that can leave.
-    #[must_use]
     pub fn is_moving_data_from(&self, node: NodeId) -> bool {
         self.applications.values().any(|owner| {
             let mut moves = owner.orders().filter_map(|order| order.moves());

@@ -75,7 +75,6 @@ impl State {
     }
 
     /// The directory that a restore may set aside. None if it has done so, or could not replace all data in it.
-    #[must_use]
     pub fn replaceable_files(&self, restore: &EmptyServer) -> Option<ServiceReference> {
         let (id, service) = (restore.application, &restore.service);
         let (order, server) = (
@@ -93,7 +92,6 @@ impl State {
     }
 
     /// True between a crash of a managed server and its next start.
-    #[must_use]
     pub fn has_crashed(&self, server: ApplicationId) -> bool {
         self.applications.get(&server).is_some_and(|server| {
             let mut instances = self.instances_of_application(server);
@@ -106,7 +104,6 @@ impl State {
     }
 
     /// True while the files of a service's managed server are being swapped.
-    #[must_use]
     pub fn is_swapping_server(&self, id: ApplicationId, service: &ServiceName) -> bool {
         let mut orders = self
             .server_of(id, service)

@@ -62,7 +62,6 @@ impl State {
     }
 
     /// The applications with a job that has failed or was aborted within this time.
-    #[must_use]
     pub fn recently_failed(&self, within: Span, now: Timestamp) -> BTreeSet<ApplicationId> {
         let jobs = self.jobs.values().map(|record| &record.job);
         let failed = jobs.filter(|job| {
@@ -73,7 +72,6 @@ impl State {
     }
 
     /// The number of a service's last order. None while its database may be missing for a reason that the cluster knows.
-    #[must_use]
     pub fn last_order_if_idle(&self, id: ApplicationId, service: &ServiceName) -> Option<u64> {
         let application = self.applications.get(&id)?;
         let backups = application.backups.get(service);
@@ -85,7 +83,6 @@ impl State {
     }
 
     /// True if the leader has found that the server of a service lacks its database.
-    #[must_use]
     pub fn is_dropped(&self, id: ApplicationId, service: &ServiceName) -> bool {
         self.backups_of(id, service)
             .is_some_and(|backups| backups.is_dropped)

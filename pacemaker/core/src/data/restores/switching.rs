@@ -35,7 +35,6 @@ pub struct RecordLoaded {
 
 impl RecordLoaded {
     /// The note about an order.
-    #[must_use]
     pub fn of(due: &DueBackup) -> Self {
         Self {
             application: due.application,
@@ -100,7 +99,6 @@ impl LogCommand for RecordLoaded {
 
 impl State {
     /// True for files, on a node or on shared storage.
-    #[must_use]
     pub fn is_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
         let kind = self
             .applications

@@ -93,7 +93,6 @@ impl FileStandby {
 
 impl State {
     /// The node whose files can be copied now, and their standby. A restore or a move must not be seen half done.
-    #[must_use]
     pub fn active_standby(&self, id: ApplicationId) -> Option<(NodeId, &FileStandby)> {
         let owner = self.applications.get(&id)?;
         let node = self.node_of_steady_files(owner);
@@ -102,7 +101,6 @@ impl State {
     }
 
     /// True if a node should give its standbys to other nodes. One that reboots keeps them.
-    #[must_use]
     pub fn is_being_emptied(&self, node: NodeId) -> bool {
         let node = self.nodes.get(&node);
         node.is_some_and(|node| node.is_draining && !node.is_shutting_down)

@@ -502,7 +502,6 @@ impl State {
 
     /// True while a deployment whose manifest adds a standby waits for its services. The server must restart behind its
     /// gate then, and not later during a migration.
-    #[must_use]
     pub fn is_adding_standby(&self, application: ApplicationId, service: &ServiceName) -> bool {
         let owner = self
             .applications

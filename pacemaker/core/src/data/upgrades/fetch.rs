@@ -68,7 +68,6 @@ impl State {
     }
 
     /// The outcome of the step `Fetch`, once the server's job has ended.
-    #[must_use]
     pub fn outcome_of_fetch(&self, server: ApplicationId) -> Option<UpgradeOutcome> {
         if self.applications.get(&server)?.job.is_some() {
             return None;

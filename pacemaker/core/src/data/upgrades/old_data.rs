@@ -82,7 +82,6 @@ impl Application {
 
 impl State {
     /// Old data that must be deleted, as the commands that record this. It stays while an upgrade or a move may use it.
-    #[must_use]
     pub fn expired_old_data(&self, now: Timestamp) -> Vec<RecordOldDataDeleted> {
         let servers = self.applications.values();
         let idle = servers.filter(|server| {

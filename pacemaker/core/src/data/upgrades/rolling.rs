@@ -70,7 +70,6 @@ impl State {
     }
 
     /// The node of a managed server's standby.
-    #[must_use]
     pub fn standby_node(&self, server: ApplicationId) -> Option<NodeId> {
         self.applications.get(&server)?.wanted_standby()?.standby
     }

@@ -16,7 +16,6 @@ use crate::state::State;
 impl State {
     /// The consequences of losing a node now. `voters` are the pacemakers that vote, and `answering` those of them that
     /// are alive. None if there is no such node.
-    #[must_use]
     pub fn consequences_of_losing(
         &self,
         node: NodeId,

@@ -59,7 +59,6 @@ pub struct LogHead {
 
 impl Archive {
     /// True if nothing was ever recorded.
-    #[must_use]
     pub fn is_blank(&self) -> bool {
         *self == Self::default()
     }
@@ -70,14 +69,12 @@ impl Archive {
     }
 
     /// The recovery that is in progress.
-    #[must_use]
     pub fn pending_recovery(&self) -> Option<&RecoveryView> {
         let recovery = self.recovery.as_ref();
         recovery.filter(|one| one.backup.is_none() && one.failure.is_none())
     }
 
     /// The chain that can recover a time, without the files that are not needed for it.
-    #[must_use]
     pub fn chain_to(&self, time: Timestamp) -> Option<Chain> {
         let mut chains = self.chains.iter().rev();
         let mut chain = chains.find(|chain| chain.since() <= time)?.clone();
@@ -89,13 +86,11 @@ impl Archive {
 
 impl Chain {
     /// The earliest time that it can recover.
-    #[must_use]
     pub fn since(&self) -> Timestamp {
         self.files.first().map(|file| file.at).unwrap_or_default()
     }
 
     /// The latest time that it can recover.
-    #[must_use]
     pub fn until(&self) -> Timestamp {
         self.files.last().map(|file| file.at).unwrap_or_default()
     }

@@ -69,7 +69,6 @@ pub enum OrderStage {
 
 impl BackupOrder {
     /// An order that has no number yet.
-    #[must_use]
     pub const fn new(kind: OrderKind) -> Self {
         Self {
             order: 0,
@@ -81,7 +80,6 @@ impl BackupOrder {
     }
 
     /// An order for an ordinary backup, with this number.
-    #[must_use]
     pub fn backup(order: u64) -> Self {
         Self {
             order,
@@ -90,7 +88,6 @@ impl BackupOrder {
     }
 
     /// An order that replaces the live data.
-    #[must_use]
     pub const fn restore(source: Backup) -> Self {
         Self::new(OrderKind::Restore {
             source,
@@ -99,7 +96,6 @@ impl BackupOrder {
     }
 
     /// The stored data that it reads.
-    #[must_use]
     pub const fn source(&self) -> Option<&Backup> {
         match &self.kind {
             OrderKind::Restore { source, .. } | OrderKind::Copy { source, .. } => Some(source),
@@ -109,7 +105,6 @@ impl BackupOrder {
     }
 
     /// The move, if it is one.
-    #[must_use]
     pub const fn moves(&self) -> Option<Move> {
         if let OrderKind::Move { moves, .. } = self.kind {
             return Some(moves);
@@ -118,7 +113,6 @@ impl BackupOrder {
     }
 
     /// The number of the import, if it is one.
-    #[must_use]
     pub const fn import(&self) -> Option<u64> {
         if let OrderKind::Import(number) = self.kind {
             return Some(number);
@@ -127,7 +121,6 @@ impl BackupOrder {
     }
 
     /// The managed server's own order that sets its files aside for this restore.
-    #[must_use]
     pub const fn server_order(&self) -> Option<u64> {
         if let OrderKind::Restore { server_order, .. } = self.kind {
             return server_order;
@@ -136,7 +129,6 @@ impl BackupOrder {
     }
 
     /// True if it loads a backup, for the live data or for a copy.
-    #[must_use]
     pub const fn loads_backup(&self) -> bool {
         matches!(
             self.kind,
@@ -145,31 +137,26 @@ impl BackupOrder {
     }
 
     /// True if it replaces live data.
-    #[must_use]
     pub const fn replaces_data(&self) -> bool {
         matches!(self.kind, OrderKind::Restore { .. } | OrderKind::Import(_))
     }
 
     /// True for the last backup of a service that is being deleted.
-    #[must_use]
     pub const fn is_final_backup(&self) -> bool {
         matches!(self.kind, OrderKind::BackUp(Some(BackupReason::Deletion)))
     }
 
     /// True once the live data may be changing.
-    #[must_use]
     pub fn is_switching(&self) -> bool {
         self.stage.is_some_and(|stage| stage != OrderStage::Loaded)
     }
 
     /// The number under which restored files wait for the switch. The order's own number is for the replaced ones.
-    #[must_use]
     pub const fn loaded_number(&self) -> u64 {
         self.order | 1 << 52
     }
 
     /// True for a backup that no user has requested.
-    #[must_use]
     pub fn is_scheduled_backup(&self) -> bool {
         *self == Self::backup(self.order)
     }

@@ -59,7 +59,6 @@ impl ClusterFolder {
     }
 
     /// The name of the archive that was made at a time.
-    #[must_use]
     pub fn archive_of(&self, at: Timestamp) -> String {
         archive_object(&self.cluster, at)
     }

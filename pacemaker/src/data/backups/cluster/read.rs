@@ -119,37 +119,31 @@ impl ClusterBackup {
     }
 
     /// The ID of the cluster.
-    #[must_use]
     pub fn cluster(&self) -> String {
         self.state.state().cluster_id()
     }
 
     /// When the backup was made.
-    #[must_use]
     pub fn created_at(&self) -> Timestamp {
         self.index.at
     }
 
     /// The nodes at that time.
-    #[must_use]
     pub fn nodes(&self) -> Vec<Node> {
         self.state.state().nodes()
     }
 
     /// How long the certificate of a node is valid.
-    #[must_use]
     pub fn certificate_ttl(&self) -> Span {
         self.state.state().settings().certificate_ttl
     }
 
     /// The number of packages that no pacemaker could provide.
-    #[must_use]
     pub fn missing_packages(&self) -> usize {
         self.missing.len()
     }
 
     /// True if restoring it needs a passphrase.
-    #[must_use]
     pub fn is_locked(&self) -> bool {
         matches!(self.index.key, AuthorityKey::Locked(_))
     }

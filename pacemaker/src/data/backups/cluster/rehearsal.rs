@@ -58,7 +58,6 @@ enum SourceData {
 
 impl ApplicationOutcome {
     /// One phrase for each part that would not come back as it should.
-    #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let name = &self.name;
         let mut faults =

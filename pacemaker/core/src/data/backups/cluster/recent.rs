@@ -70,7 +70,6 @@ impl State {
     /// The last change, if the cluster has scheduled backups and its bucket lacks that change.
     ///
     /// Whatever users change is in the audit log, and whatever takes effect later is a step of a job.
-    #[must_use]
     pub fn unsaved_change(&self, now: Timestamp) -> Option<Generation> {
         let backups = &self.cluster_backups;
         let (_, last) = backups.every.zip(backups.kept.last())?;

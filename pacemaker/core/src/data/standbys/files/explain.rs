@@ -106,7 +106,6 @@ impl State {
     }
 
     /// One sentence for each standby of files that the loss of a node concerns.
-    #[must_use]
     pub fn standbys_after_losing(&self, node: NodeId, now: Timestamp) -> Vec<String> {
         let sentences = self.applications.values().filter_map(|owner| {
             let (copy, at) = owner.file_standby.complete?;
@@ -162,7 +161,6 @@ impl State {
     }
 
     /// One text for each standby of files that is behind, or waits to take over.
-    #[must_use]
     pub fn problems_of_file_standbys(&self, now: Timestamp) -> Vec<String> {
         let owners = self.applications.values();
         let problems = owners.filter_map(|owner| self.file_standby_problem(owner, now));

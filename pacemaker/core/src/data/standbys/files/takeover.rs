@@ -199,7 +199,6 @@ impl State {
     }
 
     /// True if every live router and heart has caught up with this index of the log.
-    #[must_use]
     pub fn has_reached_all_nodes(&self, index: Generation, reports: &NodeReports) -> bool {
         let hearts = self.nodes_with_role(Role::Heart);
         let mut hearts = hearts.filter(|node| !self.is_silent(node.node.id));
@@ -213,7 +212,6 @@ impl State {
     }
 
     /// True while this application, or a user of this server, could get a release for the new address of a server.
-    #[must_use]
     pub fn is_old_address_in_use(&self, id: ApplicationId) -> bool {
         let owner = self.service_with_files(id);
         let owner = owner.and_then(|(user, _)| self.applications.get(&user));
@@ -242,7 +240,6 @@ impl State {
     }
 
     /// The numbers of the files that were set aside on a former primary.
-    #[must_use]
     pub fn files_left_on(&self, id: ApplicationId, node: NodeId) -> BTreeSet<u64> {
         let services = self.services_of_files(id).into_iter();
         let backups =
@@ -260,7 +257,6 @@ impl State {
     }
 
     /// The node that gets the files of a former primary, and their number there. None until nothing runs on them.
-    #[must_use]
     pub fn due_rescue(&self, id: ApplicationId, from: NodeId) -> Option<(NodeId, u64)> {
         let owner = self.applications.get(&id)?;
         let number = *owner.file_standby.former.get(&from)?;

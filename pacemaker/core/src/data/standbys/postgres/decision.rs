@@ -105,7 +105,6 @@ pub(super) struct Pair<'a> {
 
 impl State {
     /// The managed servers that have a standby, or are giving one up.
-    #[must_use]
     pub fn replicated_servers(&self) -> Vec<ApplicationId> {
         let all = self.applications.values();
         all.filter(|one| one.replication.is_some())
@@ -114,7 +113,6 @@ impl State {
     }
 
     /// The requests to all servers of a database.
-    #[must_use]
     pub fn instructions(
         &self,
         server: ApplicationId,
@@ -128,7 +126,6 @@ impl State {
     }
 
     /// The next step for the servers of a database, if one is due.
-    #[must_use]
     pub fn replication_step(
         &self,
         server: ApplicationId,

@@ -146,7 +146,6 @@ impl State {
     }
 
     /// One sentence for each database that would not survive the loss of its primary, although it should.
-    #[must_use]
     pub fn problems_of_standbys(&self) -> Vec<String> {
         let problems = self.applications.values().filter_map(|server| {
             let view = self
