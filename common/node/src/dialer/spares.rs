@@ -117,6 +117,14 @@ mod tests {
 
     const INSTANCE: InstanceId = InstanceId(7);
 
+    /// Keeps supplies from expiring until the result is dropped: a paused clock stands still during a blocking task.
+    fn stop_clock() -> std::sync::mpsc::Sender<()> {
+        tokio::time::pause();
+        let (guard, dropped) = std::sync::mpsc::channel();
+        tokio::task::spawn_blocking(move || dropped.recv());
+        guard
+    }
+
     /// Starts a program, and a forwarder that gives one client up to `limit` batches and returns their sizes.
     async fn start(heart: &Path, limit: usize) -> (TcpListener, JoinHandle<Vec<u8>>) {
         let program = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -146,6 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn sockets_come_in_growing_batches_and_are_closed_when_idle() {
+        let stopped_clock = stop_clock();
         let (heart, spares) = (TempDir::new().unwrap(), SpareSockets::default());
         let (program, forwarder) = start(heart.path(), usize::MAX).await;
 
@@ -154,6 +163,7 @@ mod tests {
             let (_, client) = program.accept().await.unwrap();
             assert_eq!(client, stream.local_addr().unwrap());
         }
+        drop(stopped_clock);
 
         assert_eq!(forwarder.await.unwrap(), [2, 4, 8, 16, 32, 32]);
         assert!(spares.0.lock().is_empty());
@@ -161,6 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_restarted_instance_is_reached_with_or_without_leftover_sockets() {
+        let _stopped_clock = stop_clock();
         for batches in [0, 1] {
             let (heart, spares) = (TempDir::new().unwrap(), SpareSockets::default());
             let (old, _) = start(heart.path(), batches).await;
