@@ -295,7 +295,12 @@ instances: []
     #[test]
     fn misnamed_manifest_gets_a_hint_to_rename_it() {
         for name in ["Manifest.yml", "manifest.yml.txt", "manifest"] {
-            let error = read("test", directory(&[name]).path(), None).unwrap_err();
+            let project = directory(&[name]);
+            // The file system of a Mac ignores case.
+            if project.path().join(MANIFEST_FILE).exists() {
+                continue;
+            }
+            let error = read("test", project.path(), None).unwrap_err();
             let next = error.next.clone().unwrap();
             assert!(next.starts_with(&format!("rename {name} to")), "{next}");
         }
