@@ -409,7 +409,7 @@ fn check_status(status: ExitStatus, program: &str, action: &str) -> CommandResul
 
 fn spawn_error(program: &str, action: &str, error: &io::Error) -> CommandError {
     let reason = format!("could not start {program}: {error}");
-    let next = format!("install it: apt-get install {program}");
+    let next = format!("install it: {} install {program}", crate::system::INSTALLER);
     CommandError::new(code::FILE, action, reason).next(next)
 }
 

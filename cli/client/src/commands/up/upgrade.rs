@@ -1,4 +1,4 @@
-//! `pm cluster upgrade`: installs this program on every machine, one at a time, and checks the cluster after each.
+//! `pm cluster upgrade`: installs this release on every machine, one at a time, and checks the cluster after each.
 
 use common::api::network;
 use common::id::NodeId;
@@ -12,8 +12,7 @@ use super::health::{ClusterHealth, HealthyInstances};
 use super::rolling::RollingChange;
 use super::server::{Server, Uploader};
 use crate::commands::cluster::UpgradeArguments;
-use crate::commands::machine::PREVIOUS;
-use crate::commands::machine::Step;
+use crate::commands::machine::{PREVIOUS, Step};
 use crate::connection::Connection;
 use crate::connection::credentials::Logins;
 use crate::error::{CommandError, CommandResult};
