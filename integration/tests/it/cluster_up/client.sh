@@ -56,6 +56,7 @@ tunnel() {
 }
 
 upgrade() {
+    fails env PM_DOWNLOAD_URL=nowhere pm cluster upgrade | has 'set PM_DOWNLOAD_URL'
     pm cluster upgrade | has 'already runs'
     echo newer >>"release/$program"
     write_checksums release

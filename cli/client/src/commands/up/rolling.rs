@@ -70,9 +70,12 @@ impl RollingChange<'_> {
                 let known = remembered.get(&node.id.0).cloned();
                 let usage = self.machines_usage;
                 let advice = format!("say how to reach node {}: `{usage}`", node.id);
-                let (reached, server) = connect(known.unwrap_or_else(|| default_destination(node)))
-                    .await
-                    .map_err(|error| error.next(&advice))?;
+                let destination = known.unwrap_or_else(|| default_destination(node));
+                let (reached, server) = match connect(destination).await {
+                    // Another destination does not help if the files of the release are missing or wrong.
+                    Err(error) if error.code == code::FILE => return Err(error),
+                    connected => connected.map_err(|error| error.next(&advice))?,
+                };
                 if reached != node.id {
                     let reason = format!("{server} is node {reached}");
                     return Err(CommandError::failed(self.action, reason).next(advice));

@@ -171,17 +171,15 @@ impl Uploader {
 impl Shell<'_> {
     /// Refuses a program of another release, whose steps may mean something else.
     fn check_version(&self, program: &Path, action: &str) -> CommandResult {
-        let script = format!(
-            "echo; exec {} --version",
-            quoted(&program.to_string_lossy())
-        );
+        let program = program.to_string_lossy();
+        let script = format!("echo; exec {} --version", quoted(&program));
         let output = self.run(&script, io::empty(), action)?;
         let found = output.lines().last().unwrap_or_default();
         if found.strip_prefix("pm ") == Some(VERSION) {
             return Ok(());
         }
         let reason = format!("the release has {found}, but this is pm {VERSION}");
-        Err(CommandError::failed(action, reason).next(NAME_THE_RELEASE))
+        Err(CommandError::new(code::FILE, action, reason).next(NAME_THE_RELEASE))
     }
 
     fn upload(
