@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::harness::backend::Application;
 use crate::harness::tls::TlsClient;
 use crate::harness::wire::Wire;
-use crate::harness::{World, route};
+use crate::harness::{World, listen_for_https, route};
 
 const REQUESTS_PER_ROUND: usize = 50;
 
@@ -60,7 +60,11 @@ async fn allocations_per_request(mut wire: Wire<impl AsyncRead + AsyncWrite + Un
 async fn logged_request_stays_within_its_allocations() {
     IS_IGNORED.set(true);
     let application = Application::start("one").await;
-    let world = World::with_https().await;
+    let world = World::start_with(|config| {
+        listen_for_https(config);
+        config.access_log = true;
+    })
+    .await;
     world
         .publish(&[("one.test", route(&[(1, application.address)]))])
         .await;
