@@ -49,9 +49,11 @@ const SLOW_LOG: [&str; 4] = [
     "lc_messages=C",
 ];
 /// Records the cost of queries. Other statements are left out, because they keep their values, such as passwords.
-const STATISTICS: [&str; 2] = [
+const STATISTICS: [&str; 3] = [
     "shared_preload_libraries=pg_stat_statements",
     "pg_stat_statements.track_utility=off",
+    // Reading the statistics loads the texts of all queries into the server's memory.
+    "pg_stat_statements.max=1000",
 ];
 
 /// Creates the data directory, unless it exists.

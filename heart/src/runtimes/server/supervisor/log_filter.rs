@@ -7,8 +7,14 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-/// The text of a statement follows each of these.
-const LABELS: [&str; 3] = [" ms  ", "STATEMENT:  ", "SQL statement "];
+/// The text of a statement, or a row that is being loaded, follows each of these.
+const LABELS: [&str; 5] = [
+    " ms  ",
+    "STATEMENT:  ",
+    "SQL statement ",
+    " prepare: ",
+    ":  COPY ",
+];
 /// The rest of a line is dropped, because a statement can have a gigabyte.
 const LINE_MAX_BYTES: u64 = 16 << 10;
 /// The wait for the last lines of a server, which say why it has ended.
@@ -45,8 +51,9 @@ fn copy(mut log: impl BufRead, mut output: impl Write) -> io::Result<()> {
             Some(last) => *last != b'\n' && log.skip_until(b'\n')? > 0,
         };
         let line = String::from_utf8_lossy(&bytes);
-        // PostgreSQL indents the further lines of a message.
-        let continues = is_statement && line.starts_with('\t');
+        // PostgreSQL indents the further lines of a message. If a statement fills the pipe, another process can
+        // interrupt it, and its rest arrives as a line without a severity.
+        let continues = is_statement && (line.starts_with('\t') || !line.contains(":  "));
         if continues && is_cut {
             continue;
         }
@@ -96,6 +103,7 @@ mod tests {
             for label in [
                 "[7] LOG:  duration: 1001.5 ms  statement: ",
                 "[7] STATEMENT:  ",
+                "[7] DETAIL:  prepare: ",
             ] {
                 let log = |text: &str| format!("{label}{text}\n[7] FATAL:  'a'\n\t12\n");
 
@@ -105,9 +113,26 @@ mod tests {
     }
 
     #[test]
-    fn value_that_begins_beyond_the_limit_of_a_line_is_dropped() {
-        let log = format!("STATEMENT:  {}'a\n\tsecret'\nnext\n", "x".repeat(20_000));
+    fn rest_of_an_interrupted_statement_is_dropped() {
+        let log = "STATEMENT:  SELECT 'a[8] LOG:  other\nsecret'\nLOG:  next\n";
 
-        assert!(filtered(&log).ends_with("x…\nnext\n"));
+        assert_eq!(filtered(log), "STATEMENT:  SELECT …\nLOG:  next\n");
+    }
+
+    #[test]
+    fn row_that_waits_for_a_lock_is_dropped() {
+        let log = "CONTEXT:  COPY users, line 1: \"secret\"\n";
+
+        assert_eq!(filtered(log), "CONTEXT:  COPY users, line …\n");
+    }
+
+    #[test]
+    fn value_that_begins_beyond_the_limit_of_a_line_is_dropped() {
+        let log = format!(
+            "STATEMENT:  {}'a\n\tsecret'\nLOG:  next\n",
+            "x".repeat(20_000)
+        );
+
+        assert!(filtered(&log).ends_with("x…\nLOG:  next\n"));
     }
 }
