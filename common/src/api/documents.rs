@@ -146,6 +146,9 @@ pub struct ServiceDocument {
     /// Variables made from its credentials, as in a manifest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub env: BTreeMap<VariableName, String>,
+    /// Extensions of PostgreSQL.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub extensions: Vec<String>,
 }
 
 /// A domain that was added by command.

@@ -70,6 +70,8 @@ async fn extension_is_added_to_a_database_that_is_not_in_the_manifest() -> Resul
     let dump = dev.pm(&["service", "export", "shop"]).await?.success()?;
     assert!(dump.stdout.contains("earthdistance"), "{}", dump.stdout);
     assert!(refusal.contains("is not one of"), "{refusal}");
+    let definition = dev.pm(&["app", "export", "shop"]).await?.success()?.stdout;
+    assert!(definition.contains("earthdistance"), "{definition}");
     dev.mark_passed();
     Ok(())
 }

@@ -272,7 +272,9 @@ impl Definition {
             .collect();
         match self.services.iter_mut().find(|one| one.name == name) {
             Some(known) if export_service(known) == document => {}
-            Some(known) if known.plugin == document.plugin => known.env = env,
+            Some(known) if known.plugin == document.plugin => {
+                (known.env, known.extensions) = (env, document.extensions);
+            }
             Some(known) => {
                 return Err(invalid(format!(
                     "`{name}` is a `{}`: choose another name for the new service",
@@ -286,6 +288,7 @@ impl Definition {
             }
             None => self.services.push(ServiceSpec {
                 env,
+                extensions: document.extensions,
                 ..ServiceSpec::new(name, document.plugin)
             }),
         }
@@ -342,14 +345,13 @@ fn export_cron(key: &CronKey, spec: &CronSpec) -> NewCron {
 }
 
 fn export_service(service: &ServiceSpec) -> ServiceDocument {
-    let SuggestedService {
-        name: _,
+    // The version only applies to a new server.
+    let SuggestedService { plugin, env, .. } = service.into();
+    ServiceDocument {
         plugin,
         env,
-        // It only applies to a new server.
-        version: _,
-    } = service.into();
-    ServiceDocument { plugin, env }
+        extensions: service.extensions.clone(),
+    }
 }
 
 /// The plain values, and the names of the others.

@@ -15,6 +15,7 @@ use crate::applications::check_idle;
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
+use crate::records::definitions::DefinitionUndo;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::services::ServiceReference;
 use crate::state::State;
@@ -38,6 +39,9 @@ impl AddService {
     /// If an extension is not allowed, or the service cannot get extensions this way.
     pub fn extended(&self, state: &State, added: &[String]) -> Result<ServiceSpec, Rejection> {
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
+        if !state.supports(Feature::AddedExtensions) {
+            return refuse("adding extensions needs `pm cluster upgrade` first".to_owned());
+        }
         let name = &self.service.name;
         let find = |all: &[ServiceSpec]| all.iter().find(|spec| spec.name == *name).cloned();
         let application = state.deployed_to(&self.workspace, &self.application);
@@ -46,7 +50,6 @@ impl AddService {
         if live.is_some() && attached.is_none() {
             return refuse(format!("`{name}` gets its extensions from the manifest"));
         }
-        // The live service lacks the extensions of a release that has failed.
         let mut service = live.or(attached).unwrap_or_else(|| self.service.clone());
         let offer = state.offers.get(&service.plugin);
         let plugin = offer.map_or(&service.plugin, |offer| &offer.plugin);
@@ -105,7 +108,21 @@ impl LogCommand for AddService {
                 service: Some(service.clone()),
                 of: None,
             };
-            return attach.apply(change);
+            // An extension that the server lacks must not make later deployments fail too.
+            let undo = DefinitionUndo {
+                services: known.attached.clone(),
+                keep: known.keep.clone(),
+                followed: known.followed.clone(),
+            };
+            let outcome = attach.apply(change)?;
+            if let Outcome::Job { job, .. } = outcome
+                && !service.extensions.is_empty()
+                && change.state.supports(Feature::AddedExtensions)
+                && let Some(record) = change.job(job)
+            {
+                record.undo = Some(Box::new(undo));
+            }
+            return Ok(outcome);
         }
         check_name(&service.name)?;
         state.check_service(&self.workspace, known, service)?;

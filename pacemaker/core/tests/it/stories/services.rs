@@ -219,6 +219,33 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
 }
 
 #[test]
+fn extension_whose_release_does_not_go_live_is_forgotten() {
+    let mut world = World::new(76, 1);
+    let (job, _) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
+    world.finish(job);
+    world.apply(&offer_to(&[])).unwrap();
+    let database = ServiceSpec::new("db".parse().unwrap(), POSTGRES.parse().unwrap());
+    let mut add = AddService {
+        workspace: "default".parse().unwrap(),
+        application: hello(1).application,
+        service: database.clone(),
+    };
+    let job = job_of(&world.apply(&Command::AddService(add.clone())).unwrap());
+    let credentials = service_credentials(std::slice::from_ref(&database));
+    let record = RecordServices { job, credentials };
+    world.apply(&Command::RecordServices(record)).unwrap();
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+
+    add.service = add.extended(&world.state, &["vector".to_owned()]).unwrap();
+    let job = job_of(&world.apply(&Command::AddService(add.clone())).unwrap());
+    world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
+    world.finish(job);
+
+    let definition = world.state.definition(&add.workspace, &add.application);
+    assert_eq!(definition.services, [database]);
+}
+
+#[test]
 fn rollback_creates_a_service_only_after_its_predecessor_is_deleted() {
     let mut world = World::new(77, 1);
     let spec = with_database("small");
