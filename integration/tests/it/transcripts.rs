@@ -23,11 +23,14 @@ const BEFORE_ID: [&str; 6] = ["job ", "Job ", "job:", "abort ", "instance ", "ba
 
 /// Compares the output of `pm ARGUMENTS` with the snapshot of that name.
 pub(crate) fn compare(name: &str, arguments: &str, output: &str) -> Result<()> {
-    let lines: Vec<String> = output
+    let mut lines: Vec<String> = output
         .lines()
         .filter(|line| !OCCASIONAL.iter().any(|part| line.contains(part)))
         .map(normalize)
         .collect();
+    // The log of a failed phase can overtake the lines of earlier phases.
+    let failed = lines.iter().position(|line| line.contains(" FAILED"));
+    lines[..failed.unwrap_or(0)].sort_by_key(|line| line.starts_with("    | "));
     let actual = format!("$ pm {arguments}\n{}\n", lines.join("\n"));
     let path = Path::new(SNAPSHOTS).join(format!("{name}.txt"));
     if std::env::var_os("PM_TEST_UPDATE").is_some() {
