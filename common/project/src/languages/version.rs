@@ -140,7 +140,7 @@ impl VersionSource {
         }
         if !is_any(&requested) {
             draft.notice(format!(
-                "{file} asks for `{requested}`, which is not a single version, so this manifest says `latest`. Without a manifest, `pm deploy` chooses among the cluster's versions"
+                "{file} asks for `{requested}`, which is not a single version, so this manifest says `latest`"
             ));
         }
         Language::latest(self.plugin, file)

@@ -171,7 +171,7 @@ httpd -f -p 80 -h /var/lib/notes & wait";
     ];
 
     let refused = deploy(&dev, "notes", &files).await?.failure()?;
-    assert_has(&refused.stderr, &["`pm deploy --translate` needs no image"]);
+    assert_has(&refused.stderr, &["or use `pm deploy --translate`"]);
     let directory = dev.directory().join("notes");
     let translated = dev
         .pm(&[

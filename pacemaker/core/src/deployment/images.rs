@@ -185,7 +185,7 @@ impl Draft<'_> {
             .any(InstanceTypeSpec::wants_network);
         if wants_network && !self.state.has_capability(Capability::Network) {
             messages.push(format!(
-                "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name. For their own network, a node needs {}",
+                "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name; for their own network, a node needs {}",
                 Capability::Network.needs()
             ));
         }

@@ -53,11 +53,10 @@ impl State {
             return Vec::new();
         };
         let mut lines = vec![format!(
-            "the last job, {} ({} of release {}), failed at the step `{}`: {}",
+            "the last job, {} ({} of release {}), failed: {}",
             record.job.id,
             describe_kind(record.job.kind),
             record.job.version_number,
-            failure.step.label(),
             failure.message
         )];
         lines.extend(self.describe_output(&record.job, failure));
@@ -84,14 +83,12 @@ impl State {
     pub(crate) fn job_sentence(&self, record: &JobRecord) -> String {
         let job = &record.job;
         let subject = describe_job(job, "");
-        match (job.state, record.step(), &job.failure) {
-            (JobState::Failed, _, Some(failure)) => {
-                format!("{subject} failed at the step `{}`", failure.step.label())
-            }
-            (JobState::Succeeded, _, _) => format!("{subject} succeeded"),
-            (JobState::Aborted, _, _) => format!("{subject} was aborted and undone"),
-            (_, Some(step), _) => format!("{subject} is at the step `{}`", step.label()),
-            (_, _, _) => format!("{subject} is running"),
+        match (job.state, record.step()) {
+            (JobState::Failed, _) => format!("{subject} failed"),
+            (JobState::Succeeded, _) => format!("{subject} succeeded"),
+            (JobState::Aborted, _) => format!("{subject} was aborted and undone"),
+            (_, Some(step)) => format!("{subject} is running (step `{}`)", step.label()),
+            (_, None) => format!("{subject} is running"),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::connection::follow::NEXT_LINE;
 use crate::error::{CommandError, code};
 use crate::terminal::suggestion::typed_application;
 
-const BASE_IMAGE_ADVICE: &str = "the Dockerfile's base image could not be fetched: deploy again when its registry responds. For a project without a manifest, `pm deploy --translate` needs no image";
+const BASE_IMAGE_ADVICE: &str = "the Dockerfile's base image could not be fetched: deploy again when its registry responds, or use `pm deploy --translate` if the project has no manifest";
 
 /// Puts the remedy first if the output of a failed deployment shows one, and stores it with the job.
 pub(super) async fn explain(

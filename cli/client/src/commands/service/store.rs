@@ -94,7 +94,7 @@ pub(crate) struct StoreOutput {
 pub(crate) fn describe(stored: &StoreOutput) -> String {
     let location = match &stored.view.url {
         Some(url) if stored.view.keeps_versions => format!(
-            "Backups are kept in {url}.\nnotice: this bucket keeps deleted objects as old versions, which are billed. Add a lifecycle rule that removes them: `NoncurrentVersionExpiration`, or at Backblaze B2, `daysFromHidingToDeleting`."
+            "Backups are kept in {url}.\nnotice: this bucket keeps and bills deleted objects until you add the lifecycle rule `NoncurrentVersionExpiration` (at Backblaze B2, `daysFromHidingToDeleting`)"
         ),
         Some(url) => format!("Backups are kept in {url}."),
         None => "Pacemakers keep the backups, up to 1 GiB each.".to_owned(),

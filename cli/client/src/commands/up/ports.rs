@@ -124,12 +124,12 @@ pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Pr
             .into_iter()
             .map(|port| (server.host().to_owned(), port))
             .collect();
-        let mut finding = "has a firewall. Unless these ports are open, run";
+        let mut finding = "has a firewall, so unless these ports are open, run";
         // A machine's connections to itself do not pass its firewall.
         if server.destination().is_some() || *firewall == Firewall::Elsewhere {
             (closed, finding) = (
                 find_blocked(closed).await,
-                "is behind a firewall that blocks visitors. Run there",
+                "is behind a firewall that blocks visitors, so run this there",
             );
         }
         if !closed.is_empty() {
@@ -144,7 +144,7 @@ pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Pr
         if node.roles.contains(&Role::Router) && node.http_port != 80 {
             let port = node.http_port;
             progress.line(&format!(
-                "notice: the router of {server} uses port {port}. If nginx has port 80, add this to its configuration:\n{}",
+                "notice: the router of {server} uses port {port}, so if nginx has port 80, add this to its configuration:\n{}",
                 indented(nginx(hostname, port).lines().map(str::to_owned))
             ));
         }
