@@ -106,7 +106,7 @@ impl DatabaseActivity {
         let mut lines = Vec::new();
         let (open, limit) = (self.connections, self.connections_max);
         // A server reserves some connections for its administrator.
-        if open * 10 >= limit * 9 {
+        if open.saturating_mul(10) >= limit.saturating_mul(9) {
             lines.push(format!("{open} of {limit} connections are in use"));
         }
         for session in &self.slow {
@@ -115,7 +115,7 @@ impl DatabaseActivity {
         let mut scanned = Vec::from_iter(&self.tables);
         scanned.retain(|table| table.full_scans.is_some());
         for cost in &self.queries {
-            let is_slow = cost.total.0 >= SLOW_MEAN.0 * cost.calls;
+            let is_slow = cost.total.0 >= SLOW_MEAN.0.saturating_mul(cost.calls);
             if is_slow || scanned.iter().any(|table| cost.names(table)) {
                 lines.push(format!("a query took {}: {}", cost.describe(), cost.query));
             }
@@ -143,7 +143,8 @@ pub struct QueryCost {
 impl QueryCost {
     /// Describes the cost, for example `6s (20 × 300ms)`.
     pub fn describe(&self) -> String {
-        let mean = latency(self.total.0.saturating_mul(1000) / self.calls.max(1));
+        let micros = self.total.0.saturating_mul(1000);
+        let mean = latency(micros.checked_div(self.calls).unwrap_or(micros));
         format!("{} ({} × {mean})", self.total.rounded(), self.calls)
     }
 

@@ -28,10 +28,6 @@ const LIMITS_MAX: u32 = 10;
 
 /// A response's body as hyper sees it.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "most bodies are given, and boxing each would cost the request"
-)]
 pub(crate) enum ClientBody {
     /// Owned by hyper.
     Given(ResponseBody),
