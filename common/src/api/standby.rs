@@ -101,6 +101,16 @@ pub struct DatabaseActivity {
 }
 
 impl DatabaseActivity {
+    /// The statement that ends the oldest session at the head of a queue for locks.
+    pub fn unblocking_statement(&self) -> Option<String> {
+        let sessions = || self.slow.iter();
+        let blocker = sessions().find(|session| {
+            session.blocked_by.is_empty()
+                && sessions().any(|other| other.blocked_by.contains(&session.process))
+        })?;
+        Some(format!("SELECT pg_terminate_backend({});", blocker.process))
+    }
+
     /// The facts that may explain slow requests: first the present, then the statistics.
     pub fn findings(&self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -117,7 +127,11 @@ impl DatabaseActivity {
         for cost in &self.queries {
             let is_slow = cost.total.0 >= SLOW_MEAN.0.saturating_mul(cost.calls);
             if is_slow || scanned.iter().any(|table| cost.names(table)) {
-                lines.push(format!("a query took {}: {}", cost.describe(), cost.query));
+                lines.push(format!(
+                    "so far, a query has taken {}: {}",
+                    cost.describe(),
+                    cost.query
+                ));
             }
         }
         // Backups scan tables too, so scans alone mean nothing.
@@ -141,11 +155,11 @@ pub struct QueryCost {
 }
 
 impl QueryCost {
-    /// Describes the cost, for example `6s (20 × 300ms)`.
+    /// Describes the cost, for example `6s in all (20 × 300ms)`.
     pub fn describe(&self) -> String {
         let micros = self.total.0.saturating_mul(1000);
         let mean = latency(micros.checked_div(self.calls).unwrap_or(micros));
-        format!("{} ({} × {mean})", self.total.rounded(), self.calls)
+        format!("{} in all ({} × {mean})", self.total.rounded(), self.calls)
     }
 
     fn names(&self, table: &TableUsage) -> bool {
@@ -170,9 +184,12 @@ pub struct TableUsage {
 impl TableUsage {
     /// Describes its size, and says if it may lack an index.
     pub fn describe(&self) -> String {
-        let size = format!("{}, about {} rows", ByteSize(self.bytes), self.rows);
+        let noun = if self.rows == 1 { "row" } else { "rows" };
+        let size = format!("{}, about {} {noun}", ByteSize(self.bytes), self.rows);
         match self.full_scans {
-            Some(scans) => format!("{size}; {scans} full scans so far suggest a missing index"),
+            Some(scans) => format!(
+                "{size}; {scans} full scans so far suggest a missing index, unless you have added it since"
+            ),
             None => size,
         }
     }
@@ -233,6 +250,9 @@ mod tests {
 
         let activity: DatabaseActivity = serde_json::from_str(json).unwrap();
 
-        assert_eq!(activity.findings(), ["a query took 6s (20 × 300ms): slow"]);
+        assert_eq!(
+            activity.findings(),
+            ["so far, a query has taken 6s in all (20 × 300ms): slow"]
+        );
     }
 }

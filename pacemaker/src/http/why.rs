@@ -74,7 +74,12 @@ async fn database_findings(api: &Api, id: ApplicationId) -> Vec<String> {
     let findings = all.unwrap_or_default().into_iter().map(|spec| async move {
         let activity = services::activity(id, &spec.name, &api.context);
         let lines = match tokio::time::timeout(DATABASE_TIMEOUT, activity).await {
-            Ok(Ok(activity)) => activity.findings(),
+            Ok(Ok(activity)) => {
+                let remedy = activity.unblocking_statement().map(|statement| {
+                    format!("to end the blocking session and undo its transaction, enter `{statement}` in `pm service shell`")
+                });
+                activity.findings().into_iter().chain(remedy).collect()
+            }
             // It is not a database, or is down, which the explanation says already.
             Ok(Err(_)) => Vec::new(),
             Err(_) => vec![format!("no answer within {DATABASE_TIMEOUT:?}")],

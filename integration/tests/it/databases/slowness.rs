@@ -60,22 +60,31 @@ async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
     for command in [WHY, SHOW] {
         output_with(&dev, command, &["WHERE email = $1", "missing index"]).await?;
     }
+    let dump = dev.pm(&["service", "export", "shop"]).await?.success()?;
     let lock = || query(&url, "LOCK orders; SELECT 'ada@example.com', pg_sleep(600)");
     let observe = Box::pin(async {
-        output_with(&dev, WHY, &["waited for a lock", "LOCK orders"]).await?;
-        output_with(
+        let parts = ["waited for a lock", "LOCK orders", "pg_terminate_backend"];
+        let why = output_with(&dev, WHY, &parts).await?;
+        let log = output_with(
             &dev,
             &["logs", "db.shop"],
             &["still waiting", "LOCK orders"],
         )
-        .await
+        .await?;
+        let remedy = why.split('`').find(|part| part.starts_with("SELECT pg_"));
+        let remedy = remedy.context("it names a statement")?;
+        query(&url, remedy).await.context("the statement runs")?;
+        eventually("no session waits", || async {
+            (!dev.pm(WHY).await.ok()?.stdout.contains(parts[0])).then_some(())
+        })
+        .await?;
+        anyhow::Ok(log)
     });
     let log = tokio::select! {
         log = observe => log?,
         ended = join(lock(), lock()) => bail!("the sessions ended: {ended:?}"),
     };
     let for_viewer = explain_to_viewer(&dev).await?;
-    let dump = dev.pm(&["service", "export", "shop"]).await?.success()?;
 
     assert!(!log.contains("ada@example.com"), "{log}");
     assert!(!for_viewer.contains("orders"), "{for_viewer}");

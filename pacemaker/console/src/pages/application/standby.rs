@@ -73,6 +73,12 @@ pub(super) fn section(
                 }
             }
         }
+        @if let Some(statement) = activity.and_then(|live| live.unblocking_statement()) {
+            div .note {
+                "Queries are waiting for a lock. To end the blocking session and undo its transaction, enter "
+                code { (statement) } " in the database's shell."
+            }
+        }
         @if let Some(risk) = &service.risk {
             @let cost = risk.trim_end_matches(service.risk_advice.as_deref().unwrap_or_default()).trim_end();
             div .note {
