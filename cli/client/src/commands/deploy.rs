@@ -2,7 +2,7 @@
 //!
 //! To read how it works, read `Deployment::deploy_planned`. Pushes, recipes and `pm dev` make a [`Deployment`] too.
 
-mod advice;
+pub(crate) mod advice;
 mod arguments;
 mod image;
 mod job;

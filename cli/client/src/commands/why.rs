@@ -6,6 +6,7 @@ use common::api::{Explanation, ReasonQuery};
 use common::id::{ApplicationName, InstanceId, JobId};
 use host::printable;
 
+use crate::commands::deploy::advice::diagnose;
 use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
 use crate::terminal::value;
@@ -85,6 +86,12 @@ async fn explain(connection: &Connection, arguments: &WhyArguments) -> CommandRe
         let gone = gone.filter(|gone| gone.version <= current);
         let lines = last_output::collect(connection, view, gone).await;
         explanation.lines.extend(lines);
+        if view.current.is_none() {
+            let lines = explanation.lines.iter().flat_map(|text| text.lines());
+            let output: Vec<_> = lines.filter_map(|line| line.strip_prefix("| ")).collect();
+            let remedy = diagnose(view, &output.join("\n"));
+            explanation.lines.splice(..0, remedy);
+        }
     }
     connection.print(&explanation, human)
 }

@@ -48,7 +48,8 @@ pub(super) async fn explain(
     error.next(next)
 }
 
-fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
+/// The remedy that the output of a failed release shows.
+pub(crate) fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
     let services: Vec<String> = view.used_services().map(|(plugin, _)| plugin).collect();
     diagnosis::diagnose(&Failed {
         application: &typed_application(view),
