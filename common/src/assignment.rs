@@ -547,7 +547,7 @@ pub enum BuildState {
     },
 }
 
-/// Disk space that packages leave free, in bytes. If the disk with its log has less, a pacemaker accepts no new data.
+/// Disk space that packages leave free, in bytes. A pacemaker needs most of it to accept new data.
 pub const DISK_RESERVE_BYTES: u64 = 33_000_000;
 
 /// The resources of a machine, and how much of them is free.

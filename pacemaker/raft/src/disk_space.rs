@@ -12,11 +12,11 @@ use pacemaker_core::command::{Command, Once};
 use parking_lot::Mutex;
 
 /// Room to keep for commands in progress: the largest entries, a snapshot, and the log's own growth, which comes in
-/// steps.
-const RESERVE_BYTES: u64 = DISK_RESERVE_BYTES;
+/// steps. It is less than large files leave, so that a file that barely fits does not block all changes.
+const RESERVE_BYTES: u64 = DISK_RESERVE_BYTES - 4_000_000;
 /// The part of the reserve that commands which end something, or carry out earlier decisions, may use only while the
 /// log has [`LOG_RESERVE_BYTES`].
-const LAST_BYTES: u64 = RESERVE_BYTES / 2;
+const LAST_BYTES: u64 = DISK_RESERVE_BYTES / 2;
 /// The log has reserved space on the disk, which nothing else can fill. This much of it takes about a hundred such
 /// commands. With less, the log may have to wait for the disk.
 const LOG_RESERVE_BYTES: u64 = 128 * 1024;
@@ -149,6 +149,17 @@ mod tests {
         log.store(LOG_RESERVE_BYTES, Ordering::Relaxed);
         assert!(space.has_space_for(&essential));
         assert!(!space.has_space_for(&new));
+    }
+
+    #[test]
+    fn package_that_barely_fits_leaves_room_for_changes() {
+        let space = DiskSpace::new(PathBuf::new(), Arc::default());
+        let after_small_writes = DISK_RESERVE_BYTES - 2_000_000;
+        let until = Instant::now() + Duration::from_secs(3600);
+        *space.cached.lock() = Some((until, after_small_writes));
+        let node = common::id::NodeId(1);
+
+        assert!(space.has_space_for(&Command::UndrainNode(UndrainNode { node })));
     }
 
     #[test]
