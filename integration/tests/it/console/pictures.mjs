@@ -13,8 +13,6 @@ await tell(modules, pictures, async (open) => {
   await page.getByText("Use a token").click();
   await page.getByLabel("Token").fill(token);
   await page.locator("details button").click();
-  await page.locator("#list .state").first().waitFor();
-  await take("applications");
 
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.getByRole("link", { name: "minutes" }).click();
@@ -24,5 +22,10 @@ await tell(modules, pictures, async (open) => {
   await press(page, "Keep release 1 running");
   await page.setViewportSize({ width: 1180, height: 1020 });
   await take("application");
+
+  await page.setViewportSize({ width: 1180, height: 560 });
+  await page.goto(`${base}/`);
+  await page.locator("#list .state").first().waitFor();
+  await take("applications");
   await press(page, "Sign out");
 });
