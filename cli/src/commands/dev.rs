@@ -346,11 +346,9 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Arguments {
+    struct Arguments<T: Args> {
         #[command(flatten)]
-        verb: DevArguments,
-        #[command(flatten)]
-        global: GlobalArguments,
+        inner: T,
     }
 
     /// The variable with the data directory of the process that panics.
@@ -371,8 +369,9 @@ mod tests {
             "--instance-ports=21000-21001",
         ];
         let typed = typed.into_iter().chain(["--data-dir", data]);
-        let arguments = Arguments::parse_from(typed);
-        run(&arguments.verb, &arguments.global).unwrap();
+        let verb = Arguments::<DevArguments>::parse_from(typed);
+        let global = Arguments::<GlobalArguments>::parse_from(["pm"]);
+        run(&verb.inner, &global.inner).unwrap();
     }
 
     #[test]
