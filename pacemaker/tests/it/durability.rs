@@ -134,7 +134,7 @@ async fn full_disk_makes_the_pacemaker_read_only_until_space_is_freed() {
     let filler = directory.path().join("filler");
     fs::write(&filler, vec![1; SMALL_DISK_BYTES - 40 * 1024 * 1024]).unwrap();
     let refused = eventually("writes are refused", async || {
-        fs::write(directory.path().join("more"), vec![1; 8 * 1024 * 1024]).unwrap();
+        fs::write(directory.path().join("more"), vec![1; 12 * 1024 * 1024]).unwrap();
         create("meanwhile").await.err()
     })
     .await;
