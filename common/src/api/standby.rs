@@ -176,7 +176,7 @@ pub struct TableUsage {
     pub bytes: u64,
     /// The estimated number of rows.
     pub rows: u64,
-    /// How often it was read without an index; omitted unless that suggests a missing index.
+    /// The number of reads without an index; omitted unless that suggests a missing index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_scans: Option<u64>,
 }
