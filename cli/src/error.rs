@@ -71,7 +71,7 @@ fn code_of(reason: &Reason) -> &'static str {
     }
 }
 
-/// What to do next, with the relevant flags.
+/// The next step, with the relevant flags.
 fn next(reason: &Reason) -> Option<String> {
     let next = match reason {
         Reason::ForeignDirectory => {

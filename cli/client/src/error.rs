@@ -85,13 +85,13 @@ pub struct CommandError(Box<ErrorDetails>);
 pub struct ErrorDetails {
     /// A stable code, for programs.
     pub code: String,
-    /// What was tried: completes "could not …".
+    /// The failed action, which completes "could not …".
     #[serde(rename = "doing")]
     pub action: String,
     /// Why it failed, in sentences.
     #[serde(rename = "why")]
     pub reason: String,
-    /// What to do next.
+    /// The next step.
     pub next: Option<String>,
     /// The last lines that the failed program printed.
     #[serde(skip_serializing_if = "String::is_empty")]
