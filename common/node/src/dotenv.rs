@@ -6,12 +6,15 @@
 use std::collections::BTreeMap;
 
 use common::manifest::{is_reserved_variable, variable_name};
-use common::settings::VariableName;
+use common::settings::{VALUE_MAX_BYTES, VariableName};
 use derive_more::Display;
 use serde_json::Value;
 
 /// The longest invalid name that a message repeats.
 const SHOWN_NAME_MAX_BYTES: usize = 24;
+
+/// The most text that the references of one file may copy: four times what an application can store.
+const COPIED_MAX_BYTES: usize = 1024 * 1024;
 
 /// The contents of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +33,49 @@ pub struct DotenvError {
     pub line: usize,
     /// The rest of the sentence "line N …".
     pub reason: String,
+}
+
+/// Why a value cannot be read. It is displayed as the rest of the sentence "line N …".
+#[derive(Clone, Copy, Debug, Display)]
+enum ValueError {
+    #[display("starts a quoted text that has no end")]
+    UnclosedQuote,
+    #[display("has references that make its value larger than {} KiB", VALUE_MAX_BYTES >> 10)]
+    TooLarge,
+    #[display("has references that make the file larger than {} MiB", COPIED_MAX_BYTES >> 20)]
+    TooManyCopies,
+}
+
+/// The variables of the lines that have been read, to which later lines may refer.
+#[derive(Default)]
+struct EarlierLines {
+    variables: BTreeMap<String, String>,
+    /// The text that references have copied so far.
+    copied_bytes: usize,
+}
+
+impl EarlierLines {
+    /// Appends what the `$` at the start of a text stands for: the value of `${NAME}`, or else itself. Returns the
+    /// number of bytes that this has consumed.
+    fn append_reference(&mut self, text: &str, value: &mut String) -> Result<usize, ValueError> {
+        let known = referenced_name(text).and_then(|name| self.variables.get_key_value(name));
+        let Some((name, replacement)) = known else {
+            value.push('$');
+            return Ok(1);
+        };
+
+        // A few lines that each double a value would fill the memory, so the limits apply before the copy.
+        self.copied_bytes += replacement.len();
+        if value.len() + replacement.len() > VALUE_MAX_BYTES {
+            return Err(ValueError::TooLarge);
+        }
+        if self.copied_bytes > COPIED_MAX_BYTES {
+            return Err(ValueError::TooManyCopies);
+        }
+
+        value.push_str(replacement);
+        Ok("${}".len() + name.len())
+    }
 }
 
 /// Parses the variables. The last one of the same name wins.
@@ -52,7 +98,8 @@ pub fn parse(text: &str) -> Result<Dotenv, DotenvError> {
     Ok(found)
 }
 
-fn check_name(name: &str, line: usize) -> Result<(), DotenvError> {
+/// The rest of the sentence "line N …", if a name is invalid.
+fn name_fault(name: &str) -> Option<String> {
     let reason = match variable_name(name) {
         Err(_) if name.is_empty() => "has no name before the value".to_owned(),
         // This may be the next line of a key that lacks its quotes, which must not be printed.
@@ -60,14 +107,14 @@ fn check_name(name: &str, line: usize) -> Result<(), DotenvError> {
             "has no variable name before the `=`".to_owned()
         }
         Err(reason) if !is_reserved_variable(name) => format!("sets `{name}`, which {reason}"),
-        Ok(()) | Err(_) => return Ok(()),
+        Ok(()) | Err(_) => return None,
     };
-    Err(DotenvError { line, reason })
+    Some(reason)
 }
 
 fn read_lines(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let mut variables = BTreeMap::new();
+    let mut earlier = EarlierLines::default();
     let mut rest = text.as_str();
     let mut line = 1;
     while !rest.is_empty() {
@@ -85,21 +132,23 @@ fn read_lines(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
             reason: "has no `=` between a name and a value".to_owned(),
         })?;
         let name = statement[..separator].trim();
-        check_name(name, line)?;
+        if let Some(reason) = name_fault(name) {
+            return Err(DotenvError { line, reason });
+        }
         // Parse the rest of the whole text, because a value may span several lines.
         let value = &rest[first.len() - statement.len() + separator + 1..];
-        let (value, consumed) = read_value(value, &variables).ok_or_else(|| DotenvError {
+        let (value, consumed) = read_value(value, &mut earlier).map_err(|error| DotenvError {
             line,
-            reason: "starts a quoted text that has no end".to_owned(),
+            reason: error.to_string(),
         })?;
         let consumed = &rest[..first.len() - statement.len() + separator + 1 + consumed];
         line += consumed.matches('\n').count() + 1;
         rest = rest[consumed.len()..]
             .split_once('\n')
             .map_or("", |(_, after)| after);
-        variables.insert(name.to_owned(), value);
+        earlier.variables.insert(name.to_owned(), value);
     }
-    Ok(variables)
+    Ok(earlier.variables)
 }
 
 /// JSON, as `heroku config --json` prints it.
@@ -110,9 +159,11 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
             reason: "is not part of a JSON object with variables".to_owned(),
         })?;
     for name in object.keys() {
-        let before = text.split(&format!("\"{name}\"")).next();
-        let line = before.unwrap_or_default().matches('\n').count() + 1;
-        check_name(name, line)?;
+        if let Some(reason) = name_fault(name) {
+            let before = text.split(&format!("\"{name}\"")).next();
+            let line = before.unwrap_or_default().matches('\n').count() + 1;
+            return Err(DotenvError { line, reason });
+        }
     }
     let value = |value: Value| match value {
         Value::Null => None,
@@ -126,7 +177,7 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
 }
 
 /// The value at the start of a text, and the length up to the end of its line, which may hold a comment.
-fn read_value(text: &str, known: &BTreeMap<String, String>) -> Option<(String, usize)> {
+fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize), ValueError> {
     let indent = text.len() - text.trim_start_matches([' ', '\t']).len();
     let inner = &text[indent..];
     let quote = inner.chars().next().filter(|first| "'\"`".contains(*first));
@@ -139,22 +190,25 @@ fn read_value(text: &str, known: &BTreeMap<String, String>) -> Option<(String, u
         let value = line[..end.unwrap_or(line.len())].trim();
         let is_comment = indent > 0 && value.starts_with('#');
         let value = if is_comment { "" } else { value };
-        return Some((expand(value, known), indent + line.len()));
+        return Ok((expand(value, earlier)?, indent + line.len()));
     };
-    let (mut value, mut consumed) = read_quoted(inner, quote, known)?;
+    let (mut value, mut consumed) = read_quoted(inner, quote, earlier)?;
     // As in a shell, text that follows without a space is part of the value: `'it'\''s'`. After a semicolon or a
     // comment, it is not.
     let continues = |next: &char| !next.is_whitespace() && !";#".contains(*next);
     while let Some(next) = inner[consumed..].chars().next().filter(continues) {
         if "'\"`".contains(next) {
-            let (part, length) = read_quoted(&inner[consumed..], next, known)?;
+            let (part, length) = read_quoted(&inner[consumed..], next, earlier)?;
             value.push_str(&part);
             consumed += length;
             continue;
         }
         consumed += next.len_utf8();
         let literal = match next {
-            '\\' => inner[consumed..].chars().next()?,
+            '\\' => inner[consumed..]
+                .chars()
+                .next()
+                .ok_or(ValueError::UnclosedQuote)?,
             other => other,
         };
         if next == '\\' {
@@ -162,22 +216,22 @@ fn read_value(text: &str, known: &BTreeMap<String, String>) -> Option<(String, u
         }
         value.push(literal);
     }
-    Some((value, indent + consumed))
+    Ok((value, indent + consumed))
 }
 
 /// The text in the quotes at the start of a text, and its length including them.
 fn read_quoted(
     text: &str,
     quote: char,
-    known: &BTreeMap<String, String>,
-) -> Option<(String, usize)> {
+    earlier: &mut EarlierLines,
+) -> Result<(String, usize), ValueError> {
     let mut value = String::new();
     let mut characters = text.char_indices().skip(1);
     while let Some((at, character)) = characters.next() {
         match character {
-            end if end == quote => return Some((value, at + 1)),
+            end if end == quote => return Ok((value, at + 1)),
             '\\' if quote == '"' => {
-                let (_, escaped) = characters.next()?;
+                let (_, escaped) = characters.next().ok_or(ValueError::UnclosedQuote)?;
                 match escaped {
                     'n' => value.push('\n'),
                     'r' => value.push('\r'),
@@ -186,37 +240,37 @@ fn read_quoted(
                     other => value.extend(['\\', other]),
                 }
             }
-            '$' if quote == '"' => match reference(&text[at..], known) {
-                Some((found, length)) => {
-                    value.push_str(found);
-                    characters.nth(length - 2);
+            '$' if quote == '"' => {
+                let length = earlier.append_reference(&text[at..], &mut value)?;
+                // Names are ASCII, so characters are bytes.
+                for _ in 1..length {
+                    characters.next();
                 }
-                None => value.push('$'),
-            },
+            }
             other => value.push(other),
         }
     }
-    None
+    Err(ValueError::UnclosedQuote)
 }
 
-/// The value of `${NAME}` at the start of a text, and the length of that reference.
-fn reference<'a>(text: &str, known: &'a BTreeMap<String, String>) -> Option<(&'a str, usize)> {
-    let (name, _) = text.strip_prefix("${")?.split_once('}')?;
-    Some((known.get(name)?, name.chars().count() + 3))
+/// The name in `${NAME}` at the start of a text.
+fn referenced_name(text: &str) -> Option<&str> {
+    let inner = text.strip_prefix("${")?;
+    let end =
+        inner.find(|character: char| !character.is_ascii_alphanumeric() && character != '_')?;
+    inner[end..].starts_with('}').then_some(&inner[..end])
 }
 
-fn expand(value: &str, known: &BTreeMap<String, String>) -> String {
-    let mut result = String::new();
-    let mut rest = value;
-    while let Some(at) = rest.find("${") {
-        result.push_str(&rest[..at]);
-        rest = &rest[at..];
-        let (found, length) = reference(rest, known).unwrap_or(("${", 2));
-        result.push_str(found);
-        // Valid names are ASCII, so characters are bytes.
-        rest = &rest[length..];
+/// Replaces the references in a value without quotes.
+fn expand(text: &str, earlier: &mut EarlierLines) -> Result<String, ValueError> {
+    let mut value = String::new();
+    let mut rest = text;
+    while let Some(at) = rest.find('$') {
+        value.push_str(&rest[..at]);
+        let length = earlier.append_reference(&rest[at..], &mut value)?;
+        rest = &rest[at + length..];
     }
-    result + rest
+    Ok(value + rest)
 }
 
 /// False for a value that libraries read differently, however it is quoted.
@@ -362,5 +416,47 @@ mod tests {
             assert_eq!(read(&text)["A"], value);
             assert_eq!(is_portable(value), portable, "{value}");
         }
+    }
+
+    /// G14
+    #[test]
+    fn references_that_double_a_value_are_refused_at_the_limit() {
+        for quote in ["", "\""] {
+            let doubling =
+                (0..64).map(|n| format!("A{}={quote}${{A{n}}}${{A{n}}}{quote}\n", n + 1));
+            let text = format!("A0=xxxxxxxxxx\n{}", String::from_iter(doubling));
+
+            let error = parse(&text).unwrap_err();
+
+            assert_eq!(
+                error.to_string(),
+                "line 15 has references that make its value larger than 100 KiB"
+            );
+        }
+    }
+
+    /// G14
+    #[test]
+    fn many_copies_of_a_large_value_are_refused_at_the_limit() {
+        let copies = (0..50_000).map(|n| format!("B{n}=${{A}}\n"));
+        let text = format!(
+            "A={}\n{}",
+            "x".repeat(VALUE_MAX_BYTES),
+            String::from_iter(copies)
+        );
+
+        let error = parse(&text).unwrap_err();
+
+        assert_eq!(
+            error.to_string(),
+            "line 12 has references that make the file larger than 1 MiB"
+        );
+    }
+
+    #[test]
+    fn unclosed_references_stay_as_they_are() {
+        let value = "${".repeat(500_000);
+
+        assert_eq!(read(&format!("A=\"{value}\""))["A"], value);
     }
 }

@@ -23,7 +23,7 @@ use crate::plan::rules::Rule;
 
 pub(crate) use command::with_port;
 use command::{shell, translate_run};
-use file::{Instruction, expand, read, variables};
+use file::{COPIED_MAX_BYTES, Instruction, Variables, read, variables};
 use layout::Layout;
 
 pub(crate) const FILE: &str = "Dockerfile";
@@ -51,15 +51,15 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
     let instructions = read(&text);
-    let mut known = BTreeMap::new();
+    let mut known = Variables::default();
     let before = instructions.iter().take_while(|one| one.name != "FROM");
     for argument in before.filter(|one| one.name == "ARG") {
-        known.extend(variables(&argument.rest));
+        known.values.extend(variables(&argument.rest));
     }
     let bases = instructions.iter().filter(|one| one.name == "FROM");
     let bases: Vec<&Instruction> = bases.collect();
     let language = match bases.as_slice() {
-        [base] => language(&expand(&base.rest, &known), base.line),
+        [base] => language(&known.expand(&base.rest), base.line),
         _ => None,
     };
     let program = last(&instructions);
@@ -71,15 +71,27 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
     let mut layout = Layout::of(&instructions, draft);
-    known.insert("HOME".to_owned(), layout.sandbox_root.clone());
-    known.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
+    known
+        .values
+        .insert("HOME".to_owned(), layout.sandbox_root.clone());
+    known
+        .values
+        .insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
     draft.language = Some(language);
     draft.is_translated = true;
     for instruction in &instructions {
         translate(instruction, &mut layout, &mut known, source, draft);
+        if known.is_past_limit() {
+            draft.refuse(format!(
+                "{FILE}:{}: references to variables make the file larger than {} MiB",
+                instruction.line,
+                COPIED_MAX_BYTES >> 20
+            ));
+            return true;
+        }
     }
     let exposed = exposed_port(&instructions);
-    let port = exposed.map(|port| expand(port, &known));
+    let port = exposed.map(|port| known.expand(port));
     let (text, has_port) = with_port(
         &layout.rewrite_paths(&program.rest),
         port.as_deref().unwrap_or(DEFAULT_PORT),
@@ -193,12 +205,13 @@ pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
 
 /// The arguments of each instruction with a name in a stage, by default the last, and in the stages that it starts from.
 fn inherited(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
-    let (mut known, mut stages) = (BTreeMap::new(), BTreeMap::<String, Vec<String>>::new());
+    let mut known = Variables::default();
+    let mut stages = BTreeMap::<String, Vec<String>>::new();
     let mut stage = String::new();
     for instruction in read(text) {
-        let rest = expand(&instruction.rest, &known);
+        let rest = known.expand(&instruction.rest);
         match instruction.name.as_str() {
-            "ARG" | "ENV" => known.extend(variables(&rest)),
+            "ARG" | "ENV" => known.values.extend(variables(&rest)),
             "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
             "FROM" => {
                 let words = rest.split_whitespace().map(str::to_ascii_lowercase);
@@ -240,7 +253,7 @@ pub(crate) fn add_command(source: &Source<'_>, draft: &mut Draft) {
 fn translate(
     instruction: &Instruction,
     layout: &mut Layout,
-    known: &mut BTreeMap<String, String>,
+    known: &mut Variables,
     source: &Source<'_>,
     draft: &mut Draft,
 ) {
@@ -255,22 +268,22 @@ fn translate(
         }
         "ARG" | "ENV" => {
             for (variable, value) in variables(rest) {
-                let value = layout.rewrite_paths(&expand(&value, known));
+                let value = layout.rewrite_paths(&known.expand(&value));
                 if name == "ENV" {
                     draft.set(&variable, value.clone());
                 }
-                known.insert(variable, value);
+                known.values.insert(variable, value);
             }
         }
-        "WORKDIR" => layout.change_dir(&expand(rest, known)),
+        "WORKDIR" => layout.change_dir(&known.expand(rest)),
         "RUN" => {
             let is_python = draft
                 .language
                 .as_ref()
                 .is_some_and(|one| one.plugin == runtime::PYTHON);
-            let has_environment = draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
+            let has_environment = || draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
             let text = layout.rewrite_paths(&shell(rest));
-            if is_python && !has_environment && text.contains("pip") {
+            if is_python && text.contains("pip") && !has_environment() {
                 draft.prepare(ENVIRONMENT, &reason);
             }
             let (command, is_complete) = translate_run(&text);

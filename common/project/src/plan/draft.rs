@@ -11,10 +11,14 @@ use common::application::keep::KeptPath;
 use common::credentials::default_variables;
 use common::manifest::{runtime, variable_name};
 use common::secret::SecretFormat;
+use common::version_checks::INSTANCE_TYPES_MAX;
 use serde_json::Value;
 
 use crate::{ComposeSettings, DetectedProject, Existing, Needs, Unknown};
 use database::Database;
+
+/// The most notices of a plan. The largest real projects have a few dozen, but a broken file can cause one for each line.
+const NOTICES_MAX: usize = 200;
 
 /// The draft.
 #[derive(Debug, Default)]
@@ -247,9 +251,34 @@ impl Draft {
     /// application's name.
     pub(crate) fn notice(&mut self, text: impl Into<String>) {
         let text = text.into();
-        if !self.notices.contains(&text) {
+        if self.notices.len() > NOTICES_MAX || self.notices.contains(&text) {
+            return;
+        }
+        if self.notices.len() == NOTICES_MAX {
+            self.notices
+                .push(format!("only the first {NOTICES_MAX} notices are shown"));
+        } else {
             self.notices.push(text);
         }
+    }
+
+    /// Adds a process that a file declares. Past the limit, it refuses the project, and ignores further processes.
+    pub(crate) fn add_process(&mut self, process: Process) {
+        if self.has_too_many_processes() {
+            return;
+        }
+        if self.processes.len() == INSTANCE_TYPES_MAX {
+            self.refuse(format!(
+                "{}: an application can have at most {INSTANCE_TYPES_MAX} kinds of processes",
+                process.reason
+            ));
+        }
+        self.processes.push(process);
+    }
+
+    /// True if a reader can stop, because the project is refused for the number of its processes.
+    pub(crate) fn has_too_many_processes(&self) -> bool {
+        self.processes.len() > INSTANCE_TYPES_MAX
     }
 
     /// Adds a notice about something that the application probably cannot run without. These are printed first.

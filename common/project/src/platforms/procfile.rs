@@ -56,7 +56,10 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             draft.processes.remove(before);
         }
         names.push(name);
-        draft.processes.push(process);
+        draft.add_process(process);
+        if draft.has_too_many_processes() {
+            break;
+        }
     }
     !(draft.processes.is_empty() && draft.release.is_empty())
 }

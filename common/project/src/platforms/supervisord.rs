@@ -1,6 +1,7 @@
 //! `supervisord.conf`: the programs that dotCloud ran in addition to its own.
 
 use common::launch::quoted;
+use common::version_checks::INSTANCE_TYPES_MAX;
 
 use crate::plan::draft::write::with_exec;
 use crate::plan::draft::{Draft, Process, Program};
@@ -50,6 +51,10 @@ pub(crate) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
         let environment = option("environment").unwrap_or_default();
         process.env.extend(variables(environment));
         processes.push(process);
+        // This many are enough for `Draft::add_process` to refuse the project.
+        if processes.len() > INSTANCE_TYPES_MAX {
+            break;
+        }
     }
     processes
 }

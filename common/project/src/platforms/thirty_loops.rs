@@ -281,7 +281,7 @@ impl Configuration {
             process.quantity = Some(u32::from(!is_worker(entry)));
             let label = if is_worker(entry) { "worker" } else { "app" };
             process.env.insert("LABEL".to_owned(), label.to_owned());
-            draft.processes.push(process);
+            draft.add_process(process);
         }
     }
 

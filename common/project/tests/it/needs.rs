@@ -3,6 +3,7 @@
 mod container_files;
 mod declared;
 mod guesses;
+mod limits;
 mod node;
 mod own_setup;
 mod platforms;

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use common::application::image::dockerfile;
 
+/// The most text that the references in one file may copy. A few lines that each double a value would fill the memory.
+pub(super) const COPIED_MAX_BYTES: usize = 1024 * 1024;
+
 /// An instruction, which may span several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Instruction {
@@ -58,32 +61,75 @@ pub(super) fn variables(text: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Replaces `$NAME`, `${NAME}` and `${NAME:-default}` with their values. Unknown variables are empty, as in Docker.
-pub(super) fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
-    let mut expanded = String::new();
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('$') {
-        expanded.push_str(before);
-        let (name, default, next) = match after
+/// The values that `ARG` and `ENV` have set so far.
+#[derive(Debug, Default)]
+pub(super) struct Variables {
+    pub(super) values: BTreeMap<String, String>,
+    /// The text that references have asked for.
+    copied_bytes: usize,
+}
+
+impl Variables {
+    /// Replaces `$NAME`, `${NAME}` and `${NAME:-default}` with their values. Unknown variables are empty, as in Docker,
+    /// and so are all variables past [`COPIED_MAX_BYTES`].
+    pub(super) fn expand(&mut self, text: &str) -> String {
+        let mut expanded = String::new();
+        let mut rest = text;
+        while let Some((before, after)) = rest.split_once('$') {
+            expanded.push_str(before);
+
+            let reference = Reference::read(after);
+            let value = self
+                .values
+                .get(reference.name)
+                .map_or(reference.default, String::as_str);
+            self.copied_bytes = self.copied_bytes.saturating_add(value.len());
+            if !self.is_past_limit() {
+                expanded.push_str(value);
+            }
+            rest = reference.rest;
+        }
+        expanded + rest
+    }
+
+    /// True if a reference has been left empty because of [`COPIED_MAX_BYTES`].
+    pub(super) fn is_past_limit(&self) -> bool {
+        self.copied_bytes > COPIED_MAX_BYTES
+    }
+}
+
+/// The text after a `$`.
+struct Reference<'a> {
+    name: &'a str,
+    default: &'a str,
+    /// The text after the reference.
+    rest: &'a str,
+}
+
+impl<'a> Reference<'a> {
+    fn read(text: &'a str) -> Self {
+        if let Some((inner, rest)) = text
             .strip_prefix('{')
             .and_then(|inner| inner.split_once('}'))
         {
-            Some((inner, next)) => {
-                let (name, default) = inner.split_once(":-").unwrap_or((inner, ""));
-                (name, default, next)
-            }
-            None => {
-                let end = after.find(|one: char| !one.is_ascii_alphanumeric() && one != '_');
-                let (name, next) = after
-                    .split_at_checked(end.unwrap_or(after.len()))
-                    .unwrap_or((after, ""));
-                (name, "", next)
-            }
-        };
-        expanded.push_str(known.get(name).map_or(default, String::as_str));
-        rest = next;
+            let (name, default) = inner.split_once(":-").unwrap_or((inner, ""));
+            return Self {
+                name,
+                default,
+                rest,
+            };
+        }
+        let end =
+            text.find(|character: char| !character.is_ascii_alphanumeric() && character != '_');
+        let (name, rest) = end
+            .and_then(|end| text.split_at_checked(end))
+            .unwrap_or((text, ""));
+        Self {
+            name,
+            default: "",
+            rest,
+        }
     }
-    expanded + rest
 }
 
 #[cfg(test)]
@@ -119,8 +165,9 @@ mod tests {
             ("B".to_owned(), "two words 5%".to_owned()),
         ];
         assert_eq!(variables("A=1 B=\"two words 5%\""), expected);
-        let known = BTreeMap::from([("A".to_owned(), "1".to_owned())]);
-        assert_eq!(expand("$A/${A}/${B:-2}/$B.", &known), "1/1/2/.");
+        let mut known = Variables::default();
+        known.values.insert("A".to_owned(), "1".to_owned());
+        assert_eq!(known.expand("$A/${A}/${B:-2}/$B."), "1/1/2/.");
         assert_eq!(
             variables("B two words"),
             [("B".to_owned(), "two words".to_owned())]

@@ -86,7 +86,7 @@ fn add_processes(root: &Declaration, served: Option<&str>, port: u16, draft: &mu
         let (command, _) = with_port(command, &port.to_string());
         let mut process = Process::new(&entry.key, program(image.as_ref(), &command), &entry.place);
         process.is_worker = public.unwrap_or(&first.key) != entry.key;
-        draft.processes.push(process);
+        draft.add_process(process);
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
                 .insert("directory", service.directory.as_str().into());
         }
         add_hooks(service, source, draft, &mut process, index == 0);
-        draft.processes.push(process);
+        draft.add_process(process);
     }
     if service.kind == ServiceKind::Node {
         add_fixed_port(service, source, draft);
