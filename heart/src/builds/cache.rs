@@ -16,7 +16,8 @@ use crate::sandbox::{Mount, chown_all};
 /// Where `prepare` commands see it.
 const SANDBOX_PATH: &str = "/cache";
 /// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
-/// directory already exists and was made from the same files. It also puts the headers of Node.js into the cache.
+/// directory already exists and was made from the same files. `CACHE_HIT` then says which it was. It also puts the
+/// headers of Node.js into the cache.
 pub(super) const COMMAND: &str = concat!(include_str!("cached.sh"), include_str!("headers.sh"));
 /// The size above which the cache is cleared. A few gigabytes hold several versions of everything that an application
 /// installs.

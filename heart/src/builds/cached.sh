@@ -1,3 +1,4 @@
+# shellcheck disable=SC2034 # the commands that follow read CACHE_HIT
 cached() {
     local directory=$1 files=() key kept made
     shift
@@ -23,8 +24,10 @@ cached() {
         mkdir -p "$(dirname "$directory")"
         cp -a --reflink=auto "$key" "$directory"
         touch "$key"
+        CACHE_HIT=true
         return
     fi
+    CACHE_HIT=false
     "$@" || {
         echo "this command failed: $*" >&2
         return 1

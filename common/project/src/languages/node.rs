@@ -359,7 +359,7 @@ pub(crate) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
     if let Some(Ok(package)) = package(source) {
         version::toolchain(source, draft, &package);
         let manager = PackageManager::add(source, draft, &package);
-        draft.prepare(manager.install(false), FILE);
+        manager.add_cached_install(source, draft, &package, FILE);
     }
 }
 
@@ -389,10 +389,13 @@ fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Packa
         draft.prepare("rm -rf node_modules", "node_modules");
     }
     let has_workspaces = package.get("workspaces").is_some() || source.has("pnpm-workspace.yaml");
-    draft.prepare(
-        manager.install(has_workspaces),
-        manager.lock.unwrap_or(FILE),
-    );
+    let reason = manager.lock.unwrap_or(FILE);
+    if has_workspaces {
+        // Their packages are in several directories.
+        manager.add_install(draft, reason);
+    } else {
+        manager.add_cached_install(source, draft, package, reason);
+    }
     manager
 }
 

@@ -3,6 +3,7 @@
 mod container_files;
 mod declared;
 mod guesses;
+mod install_scripts;
 mod limits;
 mod node;
 mod own_setup;

@@ -1,10 +1,11 @@
 //! The package manager of a Node.js project: the one that it names, or else the one that wrote its lock file.
 
+use common::launch::quoted;
 use common::toolchain::ANY;
 use serde_json::Value;
 
-use super::FILE;
 use super::version::dev_engine;
+use super::{FILE, script};
 use crate::Source;
 use crate::languages::version::declared::{self, Declared};
 use crate::languages::version::toolchain;
@@ -23,6 +24,10 @@ const LOCKS: [(&str, &str); 6] = [
     ("bun.lock", BUN),
     ("bun.lockb", BUN),
 ];
+/// The project's own scripts that an installation runs, in their order. Yarn 2 and later leave out `prepare`.
+const INSTALL_SCRIPTS: [&str; 4] = ["preinstall", "install", "postinstall", "prepare"];
+/// Build tools are usually development dependencies.
+const WITH_DEV_PACKAGES: &str = "env NODE_ENV=development";
 
 /// A package manager.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
@@ -152,19 +157,77 @@ impl PackageManager {
         }
     }
 
-    /// The command that installs all packages. Build tools are usually development dependencies.
-    pub(super) fn install(&self, has_workspaces: bool) -> String {
-        let command = format!(
-            "env NODE_ENV=development {}",
-            self.with_fallback(self.install_arguments())
-        );
-        match self.lock {
-            // The packages of a workspace are in several directories.
-            Some(lock) if !has_workspaces => {
-                format!("cached node_modules {lock} {FILE} -- {command}")
-            }
-            Some(_) | None => command,
+    /// Adds the installation of all packages, without a cache.
+    pub(super) fn add_install(&self, draft: &mut Draft, reason: &str) {
+        draft.prepare(self.install_command(), reason);
+    }
+
+    /// Adds the installation of all packages. With a lock file, they come from the cache until that changes.
+    pub(super) fn add_cached_install(
+        &self,
+        source: &Source<'_>,
+        draft: &mut Draft,
+        package: &Value,
+        reason: &str,
+    ) {
+        let Some(lock) = self.lock else {
+            return self.add_install(draft, reason);
+        };
+        let scripts = self.install_scripts(source, package);
+
+        let mut inputs = vec![lock.to_owned(), FILE.to_owned()];
+        // A changed patch does not apply to packages that have its earlier version.
+        let mut commands = scripts.iter().filter_map(|name| script(package, name));
+        if commands.any(|command| command.contains("patch-package")) {
+            let patches = source
+                .paths
+                .iter()
+                .filter(|path| path.starts_with("patches/"));
+            inputs.extend(patches.map(|path| quoted(path)));
         }
+        let install = format!(
+            "cached node_modules {} -- {}",
+            inputs.join(" "),
+            self.install_command()
+        );
+        draft.prepare(install, reason);
+
+        // These scripts can read and write any file of the project. Older nodes do not set the variable, and so repeat
+        // them after every installation.
+        for name in scripts {
+            let command = self.command(&format!("run {name}"));
+            draft.arrange(
+                format!("[ \"${{CACHE_HIT:-}}\" = false ] || {WITH_DEV_PACKAGES} {command}"),
+                FILE,
+            );
+        }
+    }
+
+    fn install_command(&self) -> String {
+        format!(
+            "{WITH_DEV_PACKAGES} {}",
+            self.with_fallback(self.install_arguments())
+        )
+    }
+
+    /// The names of the project's own scripts that an installation runs.
+    fn install_scripts(&self, source: &Source<'_>, package: &Value) -> Vec<&'static str> {
+        let turns_off = pattern!(r#"(?m)^\s*(--(install\.)?)?ignore-scripts\s*[= ]\s*"?true"#);
+        let settings = [".npmrc", ".yarnrc"].map(|file| source.text(file));
+        if settings
+            .iter()
+            .flatten()
+            .any(|text| turns_off.is_match(text))
+        {
+            return Vec::new();
+        }
+
+        let runs_prepare = !matches!((self.name, self.major()), ("yarn", Some('2'..)));
+        INSTALL_SCRIPTS
+            .into_iter()
+            .filter(|name| script(package, name).is_some())
+            .filter(|name| runs_prepare || *name != "prepare")
+            .collect()
     }
 
     /// The command that removes development dependencies, unless the application says not to, as on Heroku.

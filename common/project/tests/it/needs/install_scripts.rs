@@ -1,0 +1,42 @@
+//! The project's own install scripts, when its packages come from the cache (H1).
+
+use super::{assert_has, check, first_plan, plan_for};
+
+const PACKAGE: (&str, &str) = (
+    "package.json",
+    r#"{"scripts": {"prepare": "husky", "postinstall": "patch-package", "start": "node server.js"}}"#,
+);
+const LOCK: (&str, &str) = ("package-lock.json", "{}");
+
+#[test]
+fn scripts_run_again_also_in_the_first_generation() {
+    let plan = plan_for(&[PACKAGE, LOCK], &first_plan());
+
+    assert_has(
+        &plan,
+        &[
+            "= false ] || env NODE_ENV=development npm run postinstall",
+            "= false ] || env NODE_ENV=development npm run prepare",
+        ],
+    );
+}
+
+#[test]
+fn changed_patch_renews_the_cache() {
+    check(
+        &[PACKAGE, LOCK, ("patches/left-pad.patch", "")],
+        &["cached node_modules package-lock.json package.json patches/left-pad.patch --"],
+    );
+}
+
+#[test]
+fn scripts_that_the_installation_skips_do_not_run() {
+    check(
+        &[PACKAGE, LOCK, (".npmrc", "ignore-scripts = true\r\n")],
+        &["!CACHE_HIT"],
+    );
+    check(
+        &[PACKAGE, ("yarn.lock", "\n__metadata:\n  version: 8\n")],
+        &["yarn run postinstall", "!run prepare"],
+    );
+}
