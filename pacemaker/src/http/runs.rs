@@ -57,12 +57,13 @@ async fn run(
     let (mut wanted, rest) = first_frame::<RunRequest>(&mut chunks).await?;
     let program = program_of(&wanted.command)?;
     let (release, instance_type) = ((application, wanted.release), wanted.instance_type.as_ref());
-    let (node, mut assigned) = match wanted.instance {
-        Some(resident) => api.one_offs.copy_instance(application, resident)?,
-        None if is_client(&wanted.command, || has_images(&api, application)) => api
-            .one_offs
-            .prepare_client(application, ClientPurpose::User, &[])?,
-        None => api.one_offs.prepare(release, instance_type, &[])?,
+    let (node, mut assigned) = if let Some(resident) = wanted.instance {
+        api.one_offs.copy_instance(application, resident)?
+    } else if let Some(arguments) = client_arguments(&wanted.command) {
+        let purpose = client_purpose(&api, application, arguments);
+        api.one_offs.prepare_client(application, purpose, &[])?
+    } else {
+        api.one_offs.prepare(release, instance_type, &[])?
     };
     if wanted.skips_startup {
         assigned.startup.clear();
@@ -183,14 +184,24 @@ fn run_record(
     }
 }
 
-/// True for the command that `pm service` runs for a named service. Without a name, a service that the application
-/// uses is meant, so it runs like any other command, unless that would be in an image.
-fn is_client(command: &[String], has_images: impl Fn() -> bool) -> bool {
+/// The arguments after the task, if this is the command that `pm service` runs.
+fn client_arguments(command: &[String]) -> Option<&[String]> {
     match command {
-        [_, service, client, _, name @ ..] => {
-            service == "service" && client == "client" && (name.len() == 1 || has_images())
+        [_, service, client, _, arguments @ ..] if service == "service" && client == "client" => {
+            Some(arguments)
         }
-        _ => false,
+        _ => None,
+    }
+}
+
+/// Without a name, a user means a service that the application uses. For images, released versions have also looked
+/// among the services that it has dropped.
+fn client_purpose(api: &Api, application: ApplicationId, arguments: &[String]) -> ClientPurpose {
+    let has_name = arguments.first().is_some_and(|word| !word.starts_with('-'));
+    if has_name || has_images(api, application) {
+        ClientPurpose::User
+    } else {
+        ClientPurpose::UserWithoutName
     }
 }
 
@@ -235,7 +246,10 @@ fn program_of(command: &[String]) -> ApiResult<String> {
     let is_valid = length <= COMMAND_MAX_BYTES && !command.iter().any(|word| word.contains('\0'));
     match command.first() {
         // Other arguments may be secrets, but these are a task and the name of a service.
-        Some(_) if is_valid && is_client(command, || false) => {
+        Some(_)
+            if is_valid
+                && client_arguments(command).is_some_and(|arguments| arguments.len() <= 1) =>
+        {
             Ok(format!("pm {:.100}", command[1..].join(" ")))
         }
         Some(program) if !program.is_empty() && is_valid => Ok(program.clone()),

@@ -143,6 +143,9 @@ database_in_its_version() {
     pm service restore shop db --yes
     equal "$(sql shop 'select name from items')" tea
     pm service export shop db | has 'Dumped by pg_dump version 16.'
+    # F10
+    pm service export shop | has 'Dumped by pg_dump version 16.'
+    echo '\! psql --version' | pm service shell shop | has '(PostgreSQL) 16.'
 }
 
 version_is_shown_and_chosen() {

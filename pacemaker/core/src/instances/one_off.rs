@@ -23,6 +23,8 @@ use crate::state::State;
 pub enum ClientPurpose {
     /// A user's command, which sees the services as the application does.
     User,
+    /// The same, if the user has not named the service.
+    UserWithoutName,
     /// The leader's work on a database. It does not need the machine with the application's files, which may be lost.
     Database,
     /// The leader's work on the files.
@@ -121,17 +123,24 @@ impl State {
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let mut version =
-            without_image(self.with_all_services(application, runnable_version(application)?));
+        let is_user = matches!(
+            purpose,
+            ClientPurpose::User | ClientPurpose::UserWithoutName
+        );
+        let mut version = without_image(self.with_client_services(
+            application,
+            runnable_version(application)?,
+            purpose,
+        ));
         if let Some(credentials) = &mut version.credentials {
             self.add_current_addresses(application.id, credentials);
-            if purpose != ClientPurpose::User {
+            if !is_user {
                 credentials.values_mut().for_each(connect_directly);
             }
         }
         self.add_client_programs(application, &mut version);
         match purpose {
-            ClientPurpose::User | ClientPurpose::Files => {}
+            ClientPurpose::User | ClientPurpose::UserWithoutName | ClientPurpose::Files => {}
             ClientPurpose::Database => {
                 version.pin_to_data_node(None);
                 version
@@ -145,10 +154,9 @@ impl State {
         // The shell of a database can run any program. The leader's tasks need the pacemakers and new servers, so they
         // stay in the machine's network. They get neither the package nor the variables, which could replace `tar`.
         let mut confinement = self.confinement(application, &version);
-        let is_stripped = purpose != ClientPurpose::User
-            && confinement != Confinement::NONE
-            && application.serves.is_none();
-        if purpose != ClientPurpose::User {
+        let is_stripped =
+            !is_user && confinement != Confinement::NONE && application.serves.is_none();
+        if !is_user {
             confinement = Confinement::NONE;
         }
         if is_stripped {
@@ -168,13 +176,22 @@ impl State {
         Ok((node, assigned))
     }
 
-    /// The version with the credentials of all services whose data is kept, including those that only earlier versions
-    /// use.
-    fn with_all_services(&self, application: &Application, version: &Version) -> Version {
+    /// The version with the credentials of the services that a client may be asked for. By name, that is any service
+    /// whose data is kept, including those that only earlier versions use.
+    fn with_client_services(
+        &self,
+        application: &Application,
+        version: &Version,
+        purpose: ClientPurpose,
+    ) -> Version {
         let mut version = version.clone();
         let mut credentials = version.service_credentials();
         let mut services = version.spec.services.clone();
-        for service in &application.services {
+        let named = match purpose {
+            ClientPurpose::UserWithoutName => &[],
+            _ => application.services.as_slice(),
+        };
+        for service in named {
             let is_left_out = services.iter().all(|one| one.name != service.name);
             let known = self.all_credentials(application.id, service).pop();
             if let Some(known) = known.filter(|_| is_left_out) {
