@@ -99,6 +99,23 @@ another_bucket_needs_two_approvals() {
     printf '%s\n' 'another key' 'another passphrase' | needs_approval $change
 }
 
+# K1. The next step repeats the restore, once the backups of the service are back.
+backups_continue_after_a_restore_that_misses_a_service() {
+    find buckets -path '*/default/redis/db/*' -type f >hidden
+    tar cf hidden.tar --remove-files --files-from hidden
+    has_problems pm up --minimal two --restore lines --yes
+    grep 'could not restore `db`' out
+
+    touch changed
+    pm env set late AFTER_RESTORE=1
+    local deadline=$((SECONDS + 60))
+    until find buckets -name '*.tar' -newer changed | grep .; do
+        ((SECONDS < deadline))
+        sleep 0.2
+    done
+    tar xf hidden.tar
+}
+
 lines_restore_the_cluster() {
     sed -i 's/$/\r/' lines
     pm up --minimal two --restore lines --yes

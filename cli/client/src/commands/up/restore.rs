@@ -184,7 +184,8 @@ impl Restore {
         }
         let is_complete = services::restore_missing(connection, self.checked.created_at).await?;
 
-        if is_complete && let Err(error) = resume_backups(connection).await {
+        // Also if a service is missing: the others are in use, and the cluster's backups would pause for an hour.
+        if let Err(error) = resume_backups(connection).await {
             connection.warn(format!(
                 "could not back up the restored cluster: {}",
                 error.reason

@@ -46,7 +46,7 @@ async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
         .run_steps(
             "one_server.sh",
             &variables,
-            "lines_restore_the_cluster protection_continues",
+            "backups_continue_after_a_restore_that_misses_a_service lines_restore_the_cluster protection_continues",
         )
         .await?;
 
