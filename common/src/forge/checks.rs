@@ -11,6 +11,21 @@ use super::STATUS_NAME;
 /// The length of a check's name in a message.
 const NAME_MAX_CHARACTERS: usize = 60;
 
+/// The events after which a workflow of GitHub tests a commit. Schedules, Dependabot, comments and most other events
+/// also start runs, which belong to whichever commit is the newest.
+const TESTING_EVENTS: [&str; 3] = ["push", "pull_request", "merge_group"];
+
+/// The sources of GitLab's pipelines that do not test a commit. All others run the one pipeline that the commit defines.
+const UNRELATED_SOURCES: [&str; 7] = [
+    "schedule",
+    "chat",
+    "container_registry_push",
+    "duo_workflow",
+    "ondemand_dast_scan",
+    "ondemand_dast_validation",
+    "security_orchestration_policy",
+];
+
 /// The checks of a commit, without the cluster's own statuses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checks {
@@ -20,16 +35,16 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// Sums up the runs and jobs of a commit, without those that were replaced.
+    /// Sums up the runs and jobs of a commit, without those that were replaced or do not test it.
     pub fn from_lists(runs: &[Value], mut jobs: Vec<Value>) -> Self {
         let mut checks = Self::default();
         for run in runs {
-            let is_replaced = runs.iter().any(|other| replaces(other, run));
+            let is_ignored = !tests_commit(run) || runs.iter().any(|other| replaces(other, run));
             // GitHub keeps listing a job of an earlier attempt until a new job has its name.
-            if is_replaced || run["run_attempt"].as_u64() > Some(1) {
+            if is_ignored || run["run_attempt"].as_u64() > Some(1) {
                 jobs.retain(|job| !belongs_to(job, run));
             }
-            if is_replaced {
+            if is_ignored {
                 continue;
             }
             // GitHub creates jobs as they become ready. GitLab creates all at once, and then they say more than their
@@ -69,6 +84,14 @@ impl Checks {
             | "action_required" | "stale" | "startup_failure" => self.failed.push(name),
             _ => self.pending.push(name),
         }
+    }
+}
+
+/// True unless something other than the commit has started the run. An old GitLab does not say.
+fn tests_commit(run: &Value) -> bool {
+    match run["event"].as_str() {
+        Some(event) => TESTING_EVENTS.contains(&event),
+        None => !UNRELATED_SOURCES.contains(&text(run, &["source"])),
     }
 }
 
@@ -206,5 +229,45 @@ mod tests {
             Checks::from_lists(&[pipeline], vec![own]),
             Checks::default()
         );
+    }
+
+    /// Y2
+    #[test]
+    fn workflow_that_does_not_test_the_commit_neither_passes_nor_fails_it() {
+        for event in [
+            "schedule",
+            "dynamic",
+            "issue_comment",
+            "workflow_run",
+            "workflow_dispatch",
+        ] {
+            for state in ["success", "failure", "queued"] {
+                let mut unrelated = workflow(2, state);
+                unrelated["event"] = json!(event);
+                let jobs = || vec![check_run(2, state)];
+
+                let alone = Checks::from_lists(&[unrelated.clone()], jobs());
+                let beside_tests = Checks::from_lists(&[workflow(1, "success"), unrelated], jobs());
+
+                assert_eq!(alone, Checks::default(), "{event} {state}");
+                assert_eq!(beside_tests, passed(), "{event} {state}");
+            }
+        }
+    }
+
+    /// Y2
+    #[test]
+    fn scheduled_pipeline_neither_passes_nor_fails_a_commit() {
+        let pushed = json!({ "id": 1, "source": "push", "status": "success" });
+        for state in ["success", "failed"] {
+            let scheduled = json!({ "id": 2, "source": "schedule", "status": state });
+            let jobs = || vec![json!({ "name": "nightly", "status": state, "pipeline_id": 2 })];
+
+            let alone = Checks::from_lists(std::slice::from_ref(&scheduled), jobs());
+            let beside_tests = Checks::from_lists(&[pushed.clone(), scheduled], jobs());
+
+            assert_eq!(alone, Checks::default(), "{state}");
+            assert_eq!(beside_tests, passed(), "{state}");
+        }
     }
 }
