@@ -162,7 +162,7 @@ pub(crate) enum Verb {
     Rollback(rollback::RollbackArguments),
     /// Replace the processes of the current release, without losing a request.
     Restart(restart::RestartArguments),
-    /// Change the command, port, health check, limits, scaling or sleep, without a manifest.
+    /// Change the command, port, health check, limits, scaling, sleep or HTTPS, without a manifest.
     Set(set::SetArguments),
     /// Stop an application's instances and crons, and keep its files.
     Stop(restart::RestartArguments),

@@ -22,7 +22,9 @@ const COMPARE: &str = "compare_releases";
 const VALUE_MAX_BYTES: usize = 4096;
 
 /// The keys that can be overridden, for messages.
-pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, compare_releases, exclusive, stop.signal, stop.grace, and the manifest's keys below health, limits and scale, such as scale.max";
+pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_timeout, auto_update, compare_releases, \
+    exclusive, stop.signal, stop.grace, https.redirect, hsts, timeouts.answer, timeouts.idle, compress, \
+    and the manifest's keys below health, limits and scale, such as scale.max";
 
 /// The spelling under which a key is stored.
 ///
@@ -38,11 +40,14 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["launch_command"] => Ok("command".to_owned()),
         ["stop_signal"] | ["stop", "signal"] => Ok("stop.signal".to_owned()),
         ["stop_grace" | "stop_grace_period"] | ["stop", "grace"] => Ok("stop.grace".to_owned()),
+        ["hsts"] => Ok("https.hsts".to_owned()),
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
         [
             "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update"
-            | COMPARE | "exclusive",
+            | COMPARE | "exclusive" | "compress",
         ]
+        | ["https", "redirect" | "hsts"]
+        | ["timeouts", "answer" | "idle"]
         | ["health" | "limits" | "scale", _] => Ok(key),
         _ => Err(format!(
             "`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`"

@@ -39,6 +39,19 @@ fn an_override_has_the_effect_of_editing_the_manifest() {
             "limits: {cpu: 2}",
         ),
         ("", "scale.max", "off", ""),
+        // M2
+        ("", "https.redirect", "true", "https: {redirect: true}"),
+        (
+            "https: {redirect: true}",
+            "hsts",
+            "1y",
+            "https: {redirect: true, hsts: 1y}",
+        ),
+        ("https: {redirect: true}", "HTTPS.Redirect", "off", ""),
+        ("", "timeouts.answer", "5m", "timeouts: {answer: 5m}"),
+        ("", "timeouts.idle", "2h", "timeouts: {idle: 2h}"),
+        ("", "compress", "true", "compress: true"),
+        ("compress: true", "compress", "off", ""),
         ("", "stop.signal", "QUIT", "stop: {signal: QUIT}"),
         (
             "stop: {signal: INT}",
