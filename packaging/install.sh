@@ -1,12 +1,24 @@
 #!/bin/sh
-# Installs `pm`, the program of Paasmaker, after checking it against the checksum below. It goes to /usr/local/bin for
-# root, and to ~/.local/bin for other users; PM_INSTALL_DIR names another directory. PM_DOWNLOAD_URL names a mirror.
+# Installs `pm`, the program of Paasmaker, after checking it against the checksum below. `--help` has the details.
 set -eu
 
 url=${PM_DOWNLOAD_URL:-'@URL@'}
 checksums='
 @CHECKSUMS@
 '
+
+usage() {
+    cat <<'END'
+Usage: sh install.sh
+
+Installs pm, the program of Paasmaker, after checking its checksum. It goes to /usr/local/bin for root, and to
+~/.local/bin for other users. A pm that is already there is replaced.
+
+Environment variables:
+  PM_INSTALL_DIR    another directory to install pm in
+  PM_DOWNLOAD_URL   a mirror to download it from
+END
+}
 
 fail() {
     echo "could not install pm: $1" >&2
@@ -31,6 +43,14 @@ checksum() {
 }
 
 main() {
+    case $#:${1:-} in
+    0:) ;;
+    *:-h | *:--help) usage && return ;;
+    *)
+        echo "install.sh takes no arguments, so nothing was installed: see \`sh install.sh --help\`" >&2
+        exit 2
+        ;;
+    esac
     case $(uname -s) in
     Linux) name=pm-linux-$(uname -m) needs='glibc 2.28' ;;
     Darwin) name=pm-macos-$(uname -m) needs='macOS 11' ;;
@@ -63,4 +83,4 @@ main() {
 }
 
 # Last, so that a download of this script that breaks off does nothing.
-main
+main "$@"

@@ -164,6 +164,35 @@ fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -
 }
 
 #[test]
+fn the_installer_installs_nothing_if_it_gets_an_argument() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let downloads = directory.path();
+    let program = downloads.join(format!("pm-linux-{}", std::env::consts::ARCH));
+    fs::write(program, "#!/bin/sh\necho pm\n")?;
+    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release");
+    output_of(Command::new(release).arg("--index").arg(downloads))?;
+    let bin = downloads.join("bin");
+    let install = |argument: &str| {
+        output_of(
+            Command::new(downloads.join("install.sh"))
+                .arg(argument)
+                .env("PM_INSTALL_DIR", &bin),
+        )
+    };
+
+    let help = install("--help")?;
+    let refused = install("--prefix=/opt").err().context("it is refused")?;
+
+    assert!(help.contains("PM_INSTALL_DIR"), "{help}");
+    assert!(
+        refused.to_string().contains("takes no arguments"),
+        "{refused}"
+    );
+    assert!(!bin.exists());
+    Ok(())
+}
+
+#[test]
 fn the_installer_takes_the_client_on_a_mac() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let downloads = directory.path();
