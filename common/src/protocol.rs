@@ -26,7 +26,7 @@ impl ProtocolVersion {
     /// The first version, which programs do not send.
     pub const FIRST: Self = Self(1);
     /// The version of this program.
-    pub const CURRENT: Self = Self(6);
+    pub const CURRENT: Self = Self(7);
 
     /// True if programs with this version have a feature.
     pub fn supports(self, feature: Feature) -> bool {

@@ -191,6 +191,7 @@ features! {
         HeldCommits: "remembering why a commit is not live, and renewing the credentials of a repository",
         AddedExtensions: "adding extensions to a database without a manifest",
     ],
+    7 => [],
 }
 
 impl Feature {
@@ -214,7 +215,7 @@ mod tests {
                 .count()
         };
 
-        assert_eq!([2, 3, 4, 5].map(count), [30, 47, 35, 17]);
+        assert_eq!([2, 3, 4, 5, 6].map(count), [30, 47, 35, 17, 13]);
         assert!(
             Feature::VERSIONS
                 .iter()

@@ -26,13 +26,16 @@ impl Released {
     pub const FOURTH: Self = Self { protocol: 4 };
     /// A version with toolchains, isolation and protected applications.
     pub const FIFTH: Self = Self { protocol: 5 };
+    /// A version with restores that need only the backup, and with backups of the cluster after each change.
+    pub const SIXTH: Self = Self { protocol: 6 };
     /// All of them, the oldest first.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::FIRST,
         Self::SECOND,
         Self::THIRD,
         Self::FOURTH,
         Self::FIFTH,
+        Self::SIXTH,
     ];
 
     fn file(self, name: &str) -> String {

@@ -160,6 +160,11 @@ async fn run_under(
 }
 
 #[tokio::test]
+async fn the_fifth_release_is_upgraded_without_losing_a_request() -> Result<()> {
+    upgrade_from(Released::FIFTH).await
+}
+
+#[tokio::test]
 async fn the_fourth_release_is_upgraded_without_losing_a_request() -> Result<()> {
     upgrade_from(Released::FOURTH).await
 }
@@ -406,8 +411,8 @@ mod gate {
     }
 
     #[tokio::test]
-    async fn the_fifth_release_is_upgraded_without_losing_a_request() -> Result<()> {
-        upgrade_from(Released::FIFTH).await
+    async fn the_sixth_release_is_upgraded_without_losing_a_request() -> Result<()> {
+        upgrade_from(Released::SIXTH).await
     }
 }
 

@@ -171,6 +171,11 @@ async fn fourth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Res
     check_interop(Released::FOURTH).await
 }
 
+#[tokio::test]
+async fn fifth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+    check_interop(Released::FIFTH).await
+}
+
 async fn check_interop(released: Released) -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let mut admin = Admin::new()?;
@@ -376,8 +381,8 @@ mod gate {
     use super::*;
 
     #[tokio::test]
-    async fn fifth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
-        check_interop(Released::FIFTH).await
+    async fn sixth_pm_version_works_with_this_one_during_a_rolling_upgrade() -> Result<()> {
+        check_interop(Released::SIXTH).await
     }
 }
 

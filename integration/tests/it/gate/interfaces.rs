@@ -39,7 +39,7 @@ async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
 #[tokio::test]
 async fn every_released_key_of_a_manifest_is_still_there() -> Result<()> {
     // Each schema contains those before it.
-    let text = Released::FIFTH.text("manifest.schema.json")?;
+    let text = Released::SIXTH.text("manifest.schema.json")?;
     let home = tempfile::tempdir()?;
     let now = PmOutput::of(home.path(), &["validate", "--schema"]).await?;
 

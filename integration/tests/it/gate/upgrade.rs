@@ -11,6 +11,17 @@ use crate::support::body;
 
 /// 2027-01-02, in seconds of Unix time.
 const DAY_AFTER_FIFTH_RELEASE: i64 = 1_798_848_000;
+/// 2027-01-03.
+const DAY_AFTER_SIXTH_RELEASE: i64 = 1_798_934_400;
+
+/// The current releases of the applications that came after the first version, in the data of the fifth.
+const APPLICATIONS_OF_FIFTH: [(&str, u64); 5] = [
+    ("notes", 1),
+    ("db.notes", 1),
+    ("wiki", 3),
+    ("paused", 1),
+    ("ledger", 3),
+];
 
 #[tokio::test]
 async fn dev_data_from_the_first_pm_version_loads_and_keeps_working() -> Result<()> {
@@ -60,34 +71,67 @@ async fn dev_data_from_the_fourth_pm_version_loads_and_keeps_working() -> Result
 
 #[tokio::test]
 async fn dev_data_from_the_fifth_pm_version_loads_and_keeps_working() -> Result<()> {
-    require(&[need::POSTGRES]);
-    // A point lasts for a week, so the cluster starts no later than the day after its data was written. With a clock
-    // that is ahead of the kernel's, its heart would take new control groups for abandoned ones.
-    let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
-    let options = DevOptions {
-        seconds_ahead: (DAY_AFTER_FIFTH_RELEASE - now).min(0),
-        ..DevOptions::default()
-    };
-    let dev = DevProcess::start_with_data_of(Released::FIFTH, options).await?;
-    let others = [
-        ("notes", 1),
-        ("db.notes", 1),
-        ("wiki", 3),
-        ("paused", 1),
-        ("ledger", 3),
-    ];
-    has_applications(&dev, 5, &others).await?;
+    let dev = start_before(DAY_AFTER_FIFTH_RELEASE, Released::FIFTH).await?;
+    has_applications(&dev, 5, &APPLICATIONS_OF_FIFTH).await?;
     has_settings_services_and_users(&dev).await?;
     has_rules_and_kept_files(&dev).await?;
     has_definitions_and_backup_sets(&dev).await?;
-    // Its page is the number of its rows.
-    answers(&dev, "ledger", "2").await?;
-    prints(&dev, "protect ledger", &["omar", "release 2, backup 1"]).await?;
-    prints(&dev, "protect ledger --restore 1 --yes", &[]).await?;
-    answers(&dev, "ledger", "1").await?;
+    has_protection(&dev).await?;
     rolls_back(&dev, 4).await?;
     dev.mark_passed();
     Ok(())
+}
+
+#[tokio::test]
+async fn dev_data_from_the_sixth_pm_version_loads_and_keeps_working() -> Result<()> {
+    let dev = start_before(DAY_AFTER_SIXTH_RELEASE, Released::SIXTH).await?;
+    let others = [&APPLICATIONS_OF_FIFTH[..], &[("broken", 0)]].concat();
+    has_applications(&dev, 5, &others).await?;
+    has_command_cron_copy_and_failed_release(&dev).await?;
+    has_settings_services_and_users(&dev).await?;
+    has_rules_and_kept_files(&dev).await?;
+    has_definitions_and_backup_sets(&dev).await?;
+    has_protection(&dev).await?;
+    rolls_back(&dev, 4).await?;
+    dev.mark_passed();
+    Ok(())
+}
+
+/// Starts a cluster on released data, no later than at a time in Unix seconds: points and copies last only for a week.
+async fn start_before(time: i64, released: Released) -> Result<DevProcess> {
+    require(&[need::POSTGRES]);
+    // With a clock that is ahead of the kernel's, the heart would take new control groups for abandoned ones.
+    let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
+    let options = DevOptions {
+        seconds_ahead: (time - now).min(0),
+        ..DevOptions::default()
+    };
+    DevProcess::start_with_data_of(released, options).await
+}
+
+/// Checks the data that the sixth release has added.
+async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()> {
+    prints(dev, "cron history wiki stamp", &["succeeded"]).await?;
+    let output = dev.pm(&["cron", "log", "wiki", "stamp"]).await?.success()?;
+    ensure!(!output.stdout.is_empty(), "{output:?}");
+
+    answers(dev, "notes", "released").await?;
+    prints(dev, "service export notes check", &["released"]).await?;
+
+    prints(dev, "why broken", &["MAIL_FROM"]).await?;
+    prints(dev, "env set broken MAIL_FROM=shop@example.test", &[]).await?;
+    prints(dev, "restart broken", &[]).await?;
+    ensure!(dev.application("broken").await?.current.is_some());
+    Ok(())
+}
+
+/// Checks the data that the fifth release has added.
+async fn has_protection(dev: &DevProcess) -> Result<()> {
+    // Its page is the number of its rows.
+    answers(dev, "ledger", "2").await?;
+    prints(dev, "protect ledger", &["omar", "release 2, backup 1"]).await?;
+    prints(dev, "protect ledger --restore 1 --yes", &[]).await?;
+    answers(dev, "ledger", "1").await
 }
 
 /// Checks the data that the fourth release has added.
