@@ -27,12 +27,18 @@ pub const PLAN: &str = "PAASMAKER_PLAN";
 pub const FIRST_PLAN: &str = "on";
 /// Its value in the manifests of all later generations: older clusters observe a first start only with this value.
 pub const SECOND_PLAN: &str = "2";
-/// The variable that records a generation after the second.
+/// The variable that records the third generation, and that all later ones keep: the programs of format 6 take any other
+/// value for the second.
 pub const RULES: &str = "PAASMAKER_RULES";
-/// Its value for new applications. A user chooses their rules by setting [`PLAN`] to this value.
+/// Its only value.
 pub const THIRD_PLAN: &str = "3";
+/// The variable that records the number of a generation after the third. A program that lacks this generation uses its
+/// newest, so later generations need no further variable.
+pub const GENERATION: &str = "PAASMAKER_GENERATION";
+/// Its value for new applications. A user chooses their rules by setting [`PLAN`] to this value.
+pub const FOURTH_PLAN: &str = "4";
 
 /// True for a value of [`PLAN`] with which the cluster observes the files that an application writes.
 pub fn is_observed(plan: &str) -> bool {
-    [SECOND_PLAN, THIRD_PLAN].contains(&plan)
+    plan.parse::<u32>().is_ok_and(|generation| generation >= 2)
 }

@@ -19,7 +19,7 @@ use crate::application::{HOME, Program, ServiceSpec, VersionSpec};
 use crate::digest::Digest;
 use crate::id::{InstanceId, InstanceTypeName, PluginName, ServiceName};
 use crate::protocol::Feature;
-use crate::suggestions::{PLAN, is_observed};
+use crate::suggestions::{PLAN, SECOND_PLAN, THIRD_PLAN};
 use crate::time::Timestamp;
 
 /// The usual extensions of SQLite databases.
@@ -290,8 +290,11 @@ pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
 impl VersionSpec {
     /// True if its manifest was concluded with the second generation of rules or a later one, by `pm deploy` or by `pm init`.
     pub fn has_current_plan(&self) -> bool {
-        let mut types = self.instance_types.iter();
-        types.any(|spec| spec.env.get(PLAN).is_some_and(|plan| is_observed(plan)))
+        // `apply` depends on this list, so it cannot grow. Later generations write the second's value.
+        self.instance_types
+            .iter()
+            .filter_map(|spec| spec.env.get(PLAN))
+            .any(|plan| [SECOND_PLAN, THIRD_PLAN].contains(&plan.as_str()))
     }
 
     /// Reads a path of `pm keep`. If only some types have images, the absolute paths are theirs.

@@ -15,7 +15,7 @@ use common::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, 
 use common::manifest::image_templates;
 use common::secret::{Secret, is_secret_name};
 use common::settings::{VALUE_MAX_BYTES, VariableName};
-use common::suggestions::{PLAN, RULES};
+use common::suggestions::{GENERATION, PLAN, RULES};
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, Outcome};
 use pacemaker_core::records::applications::Application;
@@ -158,7 +158,8 @@ fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
         .filter(|_| preview.current_or_newest().is_none());
     let mut views = original.map_or_else(Vec::new, |original| inherited(state, original));
     views.retain(|view| {
-        [PLAN, RULES].contains(&view.name.as_str()) || view.source.as_deref() == Some("workspace")
+        [PLAN, RULES, GENERATION].contains(&view.name.as_str())
+            || view.source.as_deref() == Some("workspace")
     });
     views
 }

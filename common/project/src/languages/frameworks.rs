@@ -10,7 +10,7 @@ use crate::languages::dependencies::Dependencies;
 use crate::pattern::compile;
 use crate::{Rule, Source};
 
-pub(crate) use table::{ASGI, WSGI};
+pub(crate) use table::ASGI;
 
 /// The application's public URL.
 pub(crate) const URL: &str = "${{app.url}}";

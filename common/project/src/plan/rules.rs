@@ -3,7 +3,9 @@
 //! An application keeps the generation of its first deployment. A released generation is closed, so a new rule belongs
 //! to the newest. A warning changes no application, and needs no rule.
 
-use common::suggestions::{FIRST_PLAN, PLAN, RULES, SECOND_PLAN, THIRD_PLAN};
+use common::suggestions::{
+    FIRST_PLAN, FOURTH_PLAN, GENERATION, PLAN, RULES, SECOND_PLAN, THIRD_PLAN,
+};
 
 /// A behavior that applications of earlier generations do not get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +87,9 @@ pub(crate) enum Rule {
     OwnAddresses,
     /// A Python project gets its JavaScript packages if it has a script `postinstall`.
     Postinstall,
+
+    /// Gunicorn's workers import the application themselves, so that they have the threads that it starts.
+    ImportInWorkers,
 }
 
 impl Rule {
@@ -127,6 +132,7 @@ impl Rule {
             | Self::OwnAddresses
             | Self::Postinstall
             | Self::VersionVariables => Generation::Third,
+            Self::ImportInWorkers => Generation::Fourth,
         }
     }
 }
@@ -138,9 +144,11 @@ pub enum Generation {
     First,
     /// Adds workspaces, the files of other platforms, and decisions after the build.
     Second,
-    /// Takes a project's container files as its plan. New applications get it.
-    #[default]
+    /// Takes a project's container files as its plan.
     Third,
+    /// Starts Gunicorn without `--preload`. New applications get it.
+    #[default]
+    Fourth,
 }
 
 impl Generation {
@@ -150,6 +158,8 @@ impl Generation {
             "off" => None,
             FIRST_PLAN => Some(Self::First),
             THIRD_PLAN => Some(Self::Third),
+            // A generation that this program lacks is closest to its newest.
+            _ if value.parse::<u32>().is_ok_and(|number| number >= 4) => Some(Self::Fourth),
             // Released programs read any other value this way.
             _ => Some(Self::Second),
         }
@@ -157,10 +167,15 @@ impl Generation {
 
     /// The generation that the variables of a release record; none if it has no plan.
     pub fn of_release<'a>(variable: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
-        match variable(PLAN)? {
-            SECOND_PLAN => Self::parse(variable(RULES).unwrap_or(SECOND_PLAN)),
-            plan => Self::parse(plan),
+        // Each variable refines the value with which older programs stop reading.
+        let mut value = variable(PLAN)?;
+        if value == SECOND_PLAN {
+            value = variable(RULES).unwrap_or(value);
+            if value == THIRD_PLAN {
+                value = variable(GENERATION).unwrap_or(value);
+            }
         }
+        Self::parse(value)
     }
 
     /// The variables that record it in a manifest.
@@ -169,6 +184,11 @@ impl Generation {
             Self::First => &[(PLAN, FIRST_PLAN)],
             Self::Second => &[(PLAN, SECOND_PLAN)],
             Self::Third => &[(PLAN, SECOND_PLAN), (RULES, THIRD_PLAN)],
+            Self::Fourth => &[
+                (PLAN, SECOND_PLAN),
+                (RULES, THIRD_PLAN),
+                (GENERATION, FOURTH_PLAN),
+            ],
         }
     }
 

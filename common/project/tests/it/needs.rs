@@ -94,6 +94,7 @@ fn release_records_its_generation_in_a_way_that_older_clusters_know() {
         (Some(Generation::First), Some("on")),
         (Some(Generation::Second), Some("2")),
         (Some(Generation::Third), Some("2")),
+        (Some(Generation::Fourth), Some("2")),
     ] {
         let existing = generation.map(|generation| Existing {
             generation,
@@ -107,6 +108,20 @@ fn release_records_its_generation_in_a_way_that_older_clusters_know() {
         assert_eq!(variable("PAASMAKER_PLAN"), plan);
         assert_eq!(Generation::of_release(variable), generation);
     }
+}
+
+#[test]
+fn generation_of_a_later_program_is_read_as_the_newest() {
+    let variable = |name: &str| match name {
+        "PAASMAKER_PLAN" => Some("2"),
+        "PAASMAKER_RULES" => Some("3"),
+        _ => Some("99"),
+    };
+
+    assert_eq!(
+        Generation::of_release(variable),
+        Some(Generation::default())
+    );
 }
 
 #[test]

@@ -12,6 +12,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
 
+use common::suggestions::{GENERATION, PLAN, RULES};
 use project::{ComposeOptions, DetectedProject, Existing, Generation, Source, Unknown, recognise};
 
 /// The name of every fixture's directory.
@@ -37,8 +38,13 @@ thread_local! {
 /// Checks the plans of the running test's next fixture. `own` is its result in its own generation.
 pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>) {
     let unplanned = plan(source, None, own);
-    let [first, second, newest] = [Generation::First, Generation::Second, Generation::default()]
-        .map(|generation| plan(source, Some(generation), own));
+    let [first, second, third, newest] = [
+        Generation::First,
+        Generation::Second,
+        Generation::Third,
+        Generation::default(),
+    ]
+    .map(|generation| plan(source, Some(generation), own));
     let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
     RECORDING.with_borrow_mut(|recording| {
         recording.fixtures += 1;
@@ -50,8 +56,9 @@ pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>)
             format!("{}\n{second}", heading.trim_end()),
             section("---- generation 1, compared with 2", &second, &first),
             section("---- without a plan, compared with 1", &first, &unplanned),
+            section("---- generation 3, compared with 2", &second, &third),
         ]);
-        recording.newest += &section(heading.trim_end(), &second, &newest);
+        recording.newest += &section(heading.trim_end(), &third, &newest);
         compare("released", &recording.released, recording.fixtures);
         compare("newest", &recording.newest, recording.fixtures);
     });
@@ -93,8 +100,11 @@ fn plan(
 
 fn describe(project: &DetectedProject) -> String {
     // The variables that record the generation have their own test. Here, they would make all generations differ.
-    let is_marker =
-        |line: &str| line.contains("PAASMAKER_PLAN:") || line.contains("PAASMAKER_RULES:");
+    let is_marker = |line: &str| {
+        [PLAN, RULES, GENERATION]
+            .iter()
+            .any(|name| line.contains(&format!("{name}:")))
+    };
     let manifest = project
         .manifest
         .lines()

@@ -5,11 +5,7 @@ use super::Sign::{Follows, NoPath, NoText, Package, Path, Text};
 use super::{Framework, Migration, SECRET_LENGTH, Sign, URL};
 use crate::plan::rules::Rule::FrameworkVariants;
 
-/// The servers of Django and Flask, and of FastAPI. `{app}` is the application, which `python::server` finds.
-///
-/// By default, Gunicorn listens before it has loaded the application. With `--preload`, a broken application never
-/// listens, and so does not replace a working one.
-pub(crate) const WSGI: &str = "gunicorn --preload --bind 0.0.0.0:$PORT {app}";
+/// The server of FastAPI. `{app}` is the application, which `python::server` finds.
 pub(crate) const ASGI: &str = "uvicorn {app} --host 0.0.0.0 --port $PORT";
 
 /// Lets Gunicorn and Uvicorn believe the router, which removes these headers from the requests of visitors.

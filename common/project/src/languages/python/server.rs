@@ -4,7 +4,7 @@ use common::launch::quoted;
 use common::manifest::runtime;
 
 use crate::languages::dependencies::Dependencies;
-use crate::languages::frameworks::{self, ASGI, WSGI};
+use crate::languages::frameworks::{self, ASGI};
 use crate::pattern::pattern;
 use crate::{Rule, Source};
 
@@ -14,6 +14,11 @@ const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.p
 const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
 /// Packages whose applications are not the project's.
 const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
+
+/// Imports an application as Gunicorn would, and exits. Gunicorn's own `--check-config` ignores `--pythonpath`, and
+/// waits for the threads that the import has started.
+pub(crate) const IMPORT_CHECK: &str = "python -c \"import os, gunicorn.arbiter, gunicorn.app.wsgiapp; \
+    gunicorn.arbiter.Arbiter.run = lambda _: os._exit(0); gunicorn.app.wsgiapp.run()\" --preload";
 
 /// The command that serves an application.
 pub(crate) struct WebServer {
@@ -112,10 +117,22 @@ pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
         format!("--pythonpath {top} ")
     };
     Some(WebServer {
-        command: WSGI.replace("{app}", &format!("{option}{target}")),
+        command: gunicorn(source, &format!("{option}{target}")),
         package: "gunicorn",
         reason: path.clone(),
     })
+}
+
+/// The command that serves a WSGI application.
+///
+/// Gunicorn listens before its workers have imported the application, so a broken release would look healthy. With
+/// `--preload`, the import comes first, but threads that it starts stay in the master process, which gets no requests.
+fn gunicorn(source: &Source<'_>, arguments: &str) -> String {
+    if source.follows(Rule::ImportInWorkers) {
+        format!("{IMPORT_CHECK} {arguments} && exec gunicorn --bind 0.0.0.0:$PORT {arguments}")
+    } else {
+        format!("gunicorn --preload --bind 0.0.0.0:$PORT {arguments}")
+    }
 }
 
 /// The application as Flask's command line takes it.
@@ -199,7 +216,7 @@ fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServe
             let directory = inner.map_or("", |_| "--pythonpath src ");
             (
                 "gunicorn",
-                WSGI.replace("{app}", &format!("{directory}{}", target(name))),
+                gunicorn(source, &format!("{directory}{}", target(name))),
             )
         }
     };

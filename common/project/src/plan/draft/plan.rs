@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::member::OWN_PROGRAMS;
 use super::{APP, BUILT_SERVER, Command, Draft, GUESS, Process, Program};
+use crate::languages::python::IMPORT_CHECK;
 use crate::pattern::pattern;
 
 impl Draft {
@@ -104,6 +105,11 @@ impl Process {
                     .map_or(text.as_str(), |rest| rest.trim_start_matches("exec "));
                 if text == BUILT_SERVER {
                     return format!("`{name}` runs the server that the build has made");
+                }
+                if text.starts_with(IMPORT_CHECK)
+                    && let Some((_, server)) = text.split_once(" && exec ")
+                {
+                    return format!("`{name}` runs `{server}`");
                 }
                 format!("`{name}` runs `{}`", preamble.replace(text, ""))
             }
