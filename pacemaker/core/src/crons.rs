@@ -28,8 +28,6 @@ mod calls;
 pub(crate) mod commands;
 pub(crate) mod decide;
 mod explain;
-#[cfg(debug_assertions)]
-#[path = "../tests/invariants/crons.rs"]
 mod invariants;
 mod planner;
 pub(crate) mod reports;

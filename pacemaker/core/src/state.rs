@@ -2,10 +2,8 @@
 //!
 //! It contains the records of all subjects, and what follows from them ([`State::routes`], [`State::assignment`]). Only
 //! [`State::apply`] changes it. All maps are ordered, so that two replicas that applied the same log are identical byte
-//! for byte. The rules that always hold are in `tests/invariants/`.
+//! for byte. The rules that always hold are in `state/invariants.rs`.
 
-#[cfg(debug_assertions)]
-#[path = "../tests/invariants/state.rs"]
 mod invariants;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,9 +1,6 @@
 //! The invariants of the state, which hold after every command.
 //!
 //! Tests check them after every command. Each check describes the violated rules.
-//!
-//! The checks read private fields, so the files of this folder are modules of the library. Only builds with debug
-//! assertions contain them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
