@@ -5,8 +5,9 @@ use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
 use crate::transition::Transition;
 
 /// Applies the leader's plan. Each action is checked again, and stale ones are skipped.
@@ -21,6 +22,10 @@ pub struct Act {
 impl LogCommand for Act {
     fn needs(&self) -> Option<Feature> {
         Feature::newest(self.actions.iter().map(Action::needs))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     /// Skips stale actions, and reports them.

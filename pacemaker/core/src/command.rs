@@ -1,7 +1,7 @@
 //! Every command that can change the state.
 //!
 //! Each command is a struct in the folder of its subject, with its rules next to it (`LogCommand`). This file lists
-//! them, and nothing else does: the compiler asks for what a new one lacks, except for its audit message.
+//! them, and nothing else does: the compiler asks for what a new one lacks.
 
 mod audit;
 pub(crate) mod once;

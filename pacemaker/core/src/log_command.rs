@@ -23,10 +23,10 @@ pub(crate) trait LogCommand {
         Self::NEEDS
     }
 
-    /// Describes the command for the audit log, without secrets. Required if users request the command.
-    fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        None
-    }
+    /// Describes the command for the audit log, without secrets. None only if the cluster proposes it by itself.
+    ///
+    /// It has no default, so that no new command is left out of the audit log by mistake.
+    fn audit(&self, state: &State) -> Option<AuditMessage>;
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection>;

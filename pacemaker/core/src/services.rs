@@ -31,7 +31,7 @@ use common::text::join_or;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
 use crate::releases::add_to;
@@ -78,6 +78,10 @@ pub struct RecordServices {
 
 impl LogCommand for RecordServices {
     const NEEDS: Option<Feature> = Some(Feature::Services);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let record = change.state.jobs.get(&self.job);

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::checks::check_idle;
 use super::scale::Scale;
 use crate::cluster::VersionPlacement;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Scaling, Version};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -68,6 +68,10 @@ pub struct Autoscale {
 
 impl LogCommand for Autoscale {
     const NEEDS: Option<Feature> = Some(Feature::Autoscaling);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;

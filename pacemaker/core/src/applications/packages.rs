@@ -10,7 +10,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{PACKAGE_GRACE, PACKAGES_MAX};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, PackageRecord, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Scope;
@@ -31,6 +31,10 @@ pub struct CommitPackage {
 
 impl LogCommand for CommitPackage {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Adds the package to the store, or renews its age. Its author may deploy it.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -80,6 +84,10 @@ pub struct ForgetPackages {
 
 impl LogCommand for ForgetPackages {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Keeps needed packages without reporting them, because a package that was unused when this was proposed may be
     /// needed by now.

@@ -270,6 +270,10 @@ impl LogCommand for RecordFetch {
         fields.or(Some(Feature::Repositories))
     }
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (ended, index) = (change.now(), change.index());
         let remembers = change.state.supports(Feature::HeldCommits);

@@ -76,6 +76,10 @@ impl LogCommand for SetAuthority {
 impl LogCommand for RecordAccount {
     const NEEDS: Option<Feature> = Some(Feature::Certificates);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let index = change.index();
         let certificates = &mut change.state.certificates;

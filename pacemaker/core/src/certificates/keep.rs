@@ -143,6 +143,10 @@ impl LogCommand for RemoveCertificate {
 impl LogCommand for RenewEarly {
     const NEEDS: Option<Feature> = Some(Feature::EarlyRenewals);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let known = change.state.certificates.known.values_mut();
         for certificate in
@@ -158,6 +162,10 @@ impl LogCommand for RecordCertificateFailure {
     fn needs(&self) -> Option<Feature> {
         let limits = self.limited_at.map(|_| Feature::CertificateLimits);
         limits.or(Some(Feature::Certificates))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

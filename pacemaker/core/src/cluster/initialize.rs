@@ -8,10 +8,11 @@ use common::protocol::Feature;
 use common::workspace::DEFAULT_WORKSPACE;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::{JoinTokenRecord, cannot_isolate, check_description};
 use crate::records::cluster::{Cluster, ClusterSettings, TokenRole};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
 use crate::transition::Transition;
 
 /// Creates the cluster. It is always the first command, and a second one is refused.
@@ -42,6 +43,10 @@ pub struct InitializeCluster {
 
 impl LogCommand for InitializeCluster {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Creates the cluster, its first node, and a workspace called [`DEFAULT_WORKSPACE`].
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

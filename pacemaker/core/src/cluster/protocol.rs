@@ -4,8 +4,9 @@ use common::id::ApplicationId;
 use common::protocol::{Feature, ProtocolVersion};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
 use crate::transition::Transition;
 
 /// Activates a protocol version that every pacemaker supports, as the leader has found. Its new rules apply from this
@@ -19,6 +20,10 @@ pub struct AdoptProtocol {
 
 impl LogCommand for AdoptProtocol {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Adopts the version unless the active one is newer: it never goes back.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -11,7 +11,7 @@ use common::mesh::{Mesh, MeshNode, TunnelStatus};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::node_reports::NodeReports;
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection};
@@ -34,6 +34,10 @@ impl LogCommand for ReportTunnel {
         } else {
             Feature::Isolation
         })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

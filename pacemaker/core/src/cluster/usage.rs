@@ -8,7 +8,7 @@ use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::usage::UsageRecord;
 use crate::records::users::Scope;
@@ -43,6 +43,10 @@ pub struct RecordUsage {
 
 impl LogCommand for RecordUsage {
     const NEEDS: Option<Feature> = Some(Feature::Usage);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if Some(self.from) < change.state.usage.until {

@@ -7,9 +7,10 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::records::users::Author;
+use crate::state::State;
 use crate::transition::Transition;
 
 /// A command with the key under which a client may repeat it (`Idempotency-Key`).
@@ -43,6 +44,10 @@ impl LogCommand for Once {
         let feature = fingerprint.is_some().then_some(Feature::Fingerprints);
         let story = story.as_ref().map(|_| Feature::JobStories);
         Feature::newest([feature, story, command.needs()])
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     /// Refuses a key within a key. `State::apply` applies the command of the outer one.

@@ -14,9 +14,10 @@ use crate::limits::{
     CRON_CLOCK_SLACK, CRON_DECISIONS_MAX, CRON_GRACE, CRON_LIVE_MAX, CRON_LIVE_PER_CRON,
     CRON_MISSED_COUNTED,
 };
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::crons::{CronDecision, CronGrant, CronResult, RunPhase, SkipReason};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
 use crate::transition::Transition;
 
 const NO_CAPACITY: &str =
@@ -35,6 +36,10 @@ pub struct DecideCrons {
 
 impl LogCommand for DecideCrons {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// The outcome says which runs begin an attempt.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::runs::AttemptEnd;
 use crate::limits::CRON_REPORTS_MAX;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::crons::{CronReport, CronResult, RunPhase};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -24,6 +24,10 @@ pub struct ReportCronRuns {
 
 impl LogCommand for ReportCronRuns {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Applies the reports one by one. The outcome lists the runs with a stale report.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -90,6 +94,10 @@ pub struct AbandonCronRuns {
 
 impl LogCommand for AbandonCronRuns {
     const NEEDS: Option<Feature> = None;
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();

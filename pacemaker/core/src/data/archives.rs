@@ -15,10 +15,11 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ARCHIVE_FILES_MAX, ARCHIVE_MAX_BYTES, RECOVERY_WINDOW};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::archives::{Archive, Chain, LogHead};
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::records::outcome::{Outcome, Rejection};
+use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
@@ -78,6 +79,10 @@ impl LogCommand for RecordArchive {
         } else {
             Feature::Archives
         })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -154,6 +154,10 @@ impl LogCommand for UpgradeServer {
 impl LogCommand for RecordUpgrade {
     const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let upgrade = change.state.upgrade_of(self.server);
         let Some((serves, mut upgrade)) = upgrade

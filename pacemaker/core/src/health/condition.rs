@@ -9,7 +9,7 @@ use common::job::JobKind;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -26,6 +26,10 @@ pub struct RecordTrouble {
 
 impl LogCommand for RecordTrouble {
     const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.find_application(self.application)?;

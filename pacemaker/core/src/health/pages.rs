@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PageSource, has_pages};
 use crate::instances::{Level, has_reached};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionTarget};
 use crate::records::health::PageCheck;
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -73,6 +73,10 @@ pub struct RecordPages {
 
 impl LogCommand for RecordPages {
     const NEEDS: Option<Feature> = Some(Feature::ReleaseComparison);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let found = change.state.jobs.get(&self.job).and_then(|record| {

@@ -3,7 +3,7 @@
 use common::api::stories::{JobStory, NextStep};
 use common::job::{Job, JobKind, JobState, StepName};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::jobs::JobRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -147,6 +147,10 @@ pub struct SetFindings {
 
 impl LogCommand for SetFindings {
     const NEEDS: Option<Feature> = Some(Feature::JobFindings);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let missing = || RejectionCode::JobNotFound.with(format!("there is no job {}", self.job));

@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::silence::refresh;
 use crate::limits::{NODE_DESCRIPTION_MAX_BYTES, NODES_MAX};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::nodes::NodeRecord;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
+use crate::state::State;
 use crate::text::{check_tags, check_text};
 use crate::transition::Transition;
 
@@ -26,6 +27,10 @@ pub struct RegisterNode {
 impl LogCommand for RegisterNode {
     fn needs(&self) -> Option<Feature> {
         description_feature(&self.description)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -49,6 +54,10 @@ pub struct DescribeNode {
 impl LogCommand for DescribeNode {
     fn needs(&self) -> Option<Feature> {
         description_feature(&self.description)
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -110,6 +110,10 @@ impl LogCommand for JoinNode {
         super::describe::description_feature(&self.description)
     }
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { token, description } = self;
         check_description(description)?;

@@ -11,7 +11,7 @@ use common::public_url::RouterPorts;
 use serde::{Deserialize, Serialize};
 
 use super::describe::unknown;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
@@ -35,6 +35,10 @@ impl LogCommand for RecordRouterPorts {
         } else {
             Feature::Isolation
         })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

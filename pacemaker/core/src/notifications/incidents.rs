@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Alert;
 use crate::limits::{INCIDENTS_MAX, OUTBOX_MAX};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::notifications::{Channel, Delivery, Incident};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -27,6 +27,10 @@ pub struct RecordIncidents {
 
 impl LogCommand for RecordIncidents {
     const NEEDS: Option<Feature> = Some(Feature::Notifications);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         for cause in &self.over {
@@ -52,6 +56,10 @@ pub struct RecordDelivery {
 
 impl LogCommand for RecordDelivery {
     const NEEDS: Option<Feature> = Some(Feature::Notifications);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Some(channel) = change.state.notifications.channels.get_mut(&self.channel) {

@@ -130,6 +130,10 @@ impl LogCommand for DecideApproval {
 impl LogCommand for UseApproval {
     const NEEDS: Option<Feature> = Some(Feature::Protection);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
         let mut requests = change.state.approvals.requests.iter_mut();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::PointPlan;
 use crate::limits::{NAME_MAX_CHARACTERS, PROTECTED_PERIOD, RECENT_BACKUP};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -36,6 +36,10 @@ pub struct MarkPoint {
 
 impl LogCommand for MarkPoint {
     const NEEDS: Option<Feature> = Some(Feature::Protection);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (id, now) = (self.application, change.now());

@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::{PointDepth, PointPlan, PointRequest};
 use crate::limits::{NAME_MAX_CHARACTERS, PROTECTED_PERIOD, WAITING_REQUESTS_MAX};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::POINT_AUTHOR;
 use crate::records::backups::orders::BackupOrder;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::records::protection::{OwnedDefinition, WaitingRequest};
+use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
 
@@ -31,6 +32,10 @@ pub struct MakePoint {
 
 impl LogCommand for MakePoint {
     const NEEDS: Option<Feature> = Some(Feature::WholePoints);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let plan = change.state.plan_point(&self.request, change.now());

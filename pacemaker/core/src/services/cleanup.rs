@@ -155,6 +155,10 @@ impl LogCommand for RecordCleanup {
         })
     }
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.find_application(self.application)?;
         match self.task {

@@ -35,7 +35,7 @@ use crate::applications::deploy::Deploy;
 use crate::jobs::abort::AbortJob;
 use crate::jobs::steps_of_deployment;
 use crate::limits::APPLICATIONS_MAX;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::nodes::check_offered;
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -127,6 +127,10 @@ impl LogCommand for MakeServer {
         })
     }
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     /// Repeating it changes nothing, unless the server could not be started.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
@@ -215,6 +219,10 @@ impl Transition<'_> {
 
 impl LogCommand for RemoveServer {
     const NEEDS: Option<Feature> = Some(Feature::Services);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let server = change.state.server_of(self.application, &self.service);

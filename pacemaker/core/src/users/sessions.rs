@@ -222,6 +222,10 @@ pub struct LogOut {
 impl LogCommand for LogOut {
     const NEEDS: Option<Feature> = Some(Feature::Users);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let sessions = &mut change.state.people.sessions;
         sessions.retain(|_, session| session.id != self.session);

@@ -203,6 +203,10 @@ pub struct RecordTokenUse {
 impl LogCommand for RecordTokenUse {
     const NEEDS: Option<Feature> = Some(Feature::Users);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
         let mut tokens = change.state.tokens.values_mut();

@@ -10,7 +10,7 @@ use common::plan::PlanItem;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -30,6 +30,10 @@ pub struct KeepFoundData {
 
 impl LogCommand for KeepFoundData {
     const NEEDS: Option<Feature> = Some(Feature::FoundData);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let due = change.state.due_search(self.job);

@@ -16,7 +16,7 @@ use common::repository::{FetchError, Fetched, ForgeAction, ForgeResult};
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
 use crate::records::repositories::{BRANCH, Head, LookFindings, PendingFetch, Repository, Watch};
@@ -71,6 +71,10 @@ impl LogCommand for RecordLook {
     fn needs(&self) -> Option<Feature> {
         let findings = self.findings.as_ref().map(|_| Feature::HeldCommits);
         findings.or(Some(Feature::RepositoryWatches))
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -207,6 +211,10 @@ fn has_seen(application: &Application, commit: &str) -> bool {
 
 impl LogCommand for RecordHook {
     const NEEDS: Option<Feature> = Some(Feature::RepositoryWatches);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Some(repository) = change

@@ -103,6 +103,10 @@ impl LogCommand for OrderRecovery {
 impl LogCommand for RecordRecovery {
     const NEEDS: Option<Feature> = Some(Feature::Archives);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (order, now, protocol) = (&self.order, change.now(), change.state.protocol);
         change.record_file(self.outcome.as_deref().ok())?;

@@ -109,6 +109,10 @@ impl LogCommand for KeepBackups {
 impl LogCommand for RecordRemovedObjects {
     const NEEDS: Option<Feature> = Some(Feature::BucketObjects);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let objects = &mut change.state.buckets.objects;
         if let Some(recorded) = objects.get_mut(&self.bucket) {

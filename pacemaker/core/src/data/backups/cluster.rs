@@ -147,6 +147,10 @@ impl LogCommand for RecordClusterBackup {
         })
     }
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
         let is_new = self.result.as_ref().is_ok_and(|backup| {

@@ -14,7 +14,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{FINAL_BACKUPS_MAX, REPLACED_DATA_KEPT};
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, Backups, FinalBackup};
@@ -29,6 +29,10 @@ pub struct ExpireFinalBackups {}
 
 impl LogCommand for ExpireFinalBackups {
     const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = Some(change.now());

@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::DueBackup;
 use crate::limits::REPLACED_DATA_KEPT;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
 use crate::records::backups::{Backup, BackupLocation, BackupReadInfo, Backups};
 use crate::records::outcome::{Outcome, Rejection, stale};
+use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
@@ -45,6 +46,10 @@ impl LogCommand for RecordBackup {
         } else {
             Feature::Backups
         })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

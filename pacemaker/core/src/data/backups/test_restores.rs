@@ -13,7 +13,7 @@ use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::RECOVERY_WINDOW;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::{Backup, BackupLocation, Backups, POINT_AUTHOR};
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -63,6 +63,10 @@ impl LogCommand for RecordTestRestore {
         } else {
             Feature::TemporaryBackups
         })
+    }
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -11,7 +11,7 @@ use common::instance::InstanceState;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::backups::orders::{BackupOrder, OrderKind};
 use crate::records::backups::{Backup, BackupLocation};
@@ -34,6 +34,10 @@ pub struct EmptyServer {
 
 impl LogCommand for EmptyServer {
     const NEEDS: Option<Feature> = Some(Feature::IndependentRestores);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (id, service) = (self.application, &self.service);

@@ -12,7 +12,7 @@ use common::protocol::Feature;
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
@@ -33,6 +33,10 @@ pub struct RecordDropped {
 
 impl LogCommand for RecordDropped {
     const NEEDS: Option<Feature> = Some(Feature::IndependentRestores);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if change

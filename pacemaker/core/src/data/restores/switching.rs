@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::data::backups::DueBackup;
 use crate::instances::is_type_settled;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
 use crate::records::backups::orders::OrderStage;
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -47,6 +47,10 @@ impl RecordLoaded {
 
 impl LogCommand for RecordLoaded {
     const NEEDS: Option<Feature> = Some(Feature::DataJobs);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     /// Repeating it changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {

@@ -63,6 +63,10 @@ impl LogCommand for DeleteOldData {
 impl LogCommand for RecordOldDataDeleted {
     const NEEDS: Option<Feature> = Some(Feature::ServerUpgrades);
 
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
+
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.find_application(self.server)?;
         if let Some(server) = change.application(self.server) {

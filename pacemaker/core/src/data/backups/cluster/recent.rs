@@ -8,7 +8,7 @@ use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::INTERVAL_MIN;
-use crate::log_command::LogCommand;
+use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::cluster::ClusterBackup;
 use crate::records::outcome::{Outcome, Rejection};
@@ -30,6 +30,10 @@ pub struct RecordRecentBackup {
 
 impl LogCommand for RecordRecentBackup {
     const NEEDS: Option<Feature> = Some(Feature::RecentClusterBackups);
+
+    fn audit(&self, _state: &State) -> Option<AuditMessage> {
+        None
+    }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let is_new = self.result.as_ref().is_ok_and(|backup| {
