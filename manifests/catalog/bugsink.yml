@@ -11,7 +11,7 @@ recipe:
     - {name: ADMIN_PASSWORD, prompt: The administrator's password, password: true}
   first_steps: |
     Sign in at ${URL} as ${ADMIN_EMAIL}. Create a team and a project to get a DSN.
-    For alerts by email, set EMAIL_HOST, EMAIL_HOST_USER, EMAIL_HOST_PASSWORD and DEFAULT_FROM_EMAIL with `pm env set ${APP}`.
+    For alerts by email, set EMAIL_HOST, EMAIL_HOST_USER, EMAIL_HOST_PASSWORD and DEFAULT_FROM_EMAIL with `pm env set ${APP} NAME`.
 application:
   name: bugsink
   backup_first: true

@@ -1,5 +1,8 @@
 //! The complete command line against the manual, whose reference is generated here.
 
+mod advice;
+mod messages;
+
 use std::fmt::Write as _;
 
 use clap::Command;

@@ -44,7 +44,7 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
         url.port_or_known_default().unwrap_or_default(),
     );
     let correct = format!(
-        "correct its public addresses with `pm node address {}`",
+        "correct its public addresses with `pm node address {} ADDRESS`",
         node.id
     );
     if routes.is_empty() {
