@@ -4,7 +4,7 @@
 //! outside knowledge (a job's next step, a route) follow in the same entry of the log, in [`Transition::finish`].
 //!
 //! Texts that a command writes into the state, such as the failure of a job, are part of the result. Older programs in
-//! the group write the same ones, so do not reword them: `tests/it/golden/log.rs` compares the states.
+//! the group write the same ones, so do not reword them: `tests/it/golden/protocols.rs` compares the states.
 
 use common::digest::Digest;
 use common::id::Generation;

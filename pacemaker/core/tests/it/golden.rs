@@ -2,7 +2,7 @@
 //!
 //! `GOLDEN_WRITE=1` writes this release's anew; do so only before it is released.
 
-mod log;
+mod protocols;
 
 use std::collections::BTreeSet;
 
