@@ -1,51 +1,53 @@
 //! With every pacemaker dead, what serves goes on serving.
 
-use anyhow::{Result, ensure};
-use integration::{NamespaceCluster, eventually};
+mod gate {
+    use anyhow::{Result, ensure};
+    use integration::{NamespaceCluster, eventually};
 
-use super::{SPLIT_ROLES, placements, servers};
+    use crate::cluster::{SPLIT_ROLES, placements, servers};
 
-#[tokio::test]
-async fn without_pacemakers_no_request_fails_while_hearts_and_routers_restart() -> Result<()> {
-    let mut cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
-    cluster.deploy(&servers(4)?).await?;
-    cluster.answers_through(&[4, 5], "web").await?;
-    let before = placements(&cluster).await?;
-    let through_four = cluster.load(4, "web", 4);
-    through_four.wait_for(100).await?;
+    #[tokio::test]
+    async fn without_pacemakers_no_request_fails_while_hearts_and_routers_restart() -> Result<()> {
+        let mut cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
+        cluster.deploy(&servers(4)?).await?;
+        cluster.answers_through(&[4, 5], "web").await?;
+        let before = placements(&cluster).await?;
+        let through_four = cluster.load(4, "web", 4);
+        through_four.wait_for(100).await?;
 
-    cluster.kill_agents(&[1, 2, 3])?;
-    through_four.wait_for(200).await?;
-    // Killed, as a crash would, and ended in order, as an upgrade would.
-    cluster.kill_agent(5)?;
-    through_four.wait_for(100).await?;
-    cluster.start_agent(5)?;
-    cluster.answers_through(&[5], "web").await?;
-    through_four.wait_for(200).await?;
-    through_four.stop().await.all_answered()?;
+        cluster.kill_agents(&[1, 2, 3])?;
+        through_four.wait_for(200).await?;
+        // Killed, as a crash would, and ended in order, as an upgrade would.
+        cluster.kill_agent(5)?;
+        through_four.wait_for(100).await?;
+        cluster.start_agent(5)?;
+        cluster.answers_through(&[5], "web").await?;
+        through_four.wait_for(200).await?;
+        through_four.stop().await.all_answered()?;
 
-    let through_five = cluster.load(5, "web", 4);
-    through_five.wait_for(100).await?;
-    cluster.end_agent(4).await?;
-    through_five.wait_for(100).await?;
-    cluster.start_agent(4)?;
-    cluster.answers_through(&[4], "web").await?;
-    through_five.wait_for(200).await?;
+        let through_five = cluster.load(5, "web", 4);
+        through_five.wait_for(100).await?;
+        cluster.end_agent(4).await?;
+        through_five.wait_for(100).await?;
+        cluster.start_agent(4)?;
+        cluster.answers_through(&[4], "web").await?;
+        through_five.wait_for(200).await?;
 
-    // They come back, and nothing moves that need not move.
-    for machine in [3, 2, 1] {
-        cluster.start_agent(machine)?;
+        // They come back, and nothing moves that need not move.
+        for machine in [3, 2, 1] {
+            cluster.start_agent(machine)?;
+        }
+        cluster.wait_all_joined().await?;
+        let after = eventually("all instances are known to run", || async {
+            let after = placements(&cluster).await.ok()?;
+            (after.len() == 4).then_some(after)
+        })
+        .await?;
+        ensure!(before == after, "{before:?} became {after:?}");
+        through_five.wait_for(200).await?;
+        through_five.stop().await.all_answered()?;
+        cluster.has_servers(4).await?;
+        cluster.mark_passed();
+        Ok(())
     }
-    cluster.wait_all_joined().await?;
-    let after = eventually("all instances are known to run", || async {
-        let after = placements(&cluster).await.ok()?;
-        (after.len() == 4).then_some(after)
-    })
-    .await?;
-    ensure!(before == after, "{before:?} became {after:?}");
-    through_five.wait_for(200).await?;
-    through_five.stop().await.all_answered()?;
-    cluster.has_servers(4).await?;
-    cluster.mark_passed();
-    Ok(())
 }

@@ -270,11 +270,29 @@ async fn measure(
 mod gate {
     use super::*;
 
+    /// Cuts the power of the primary's machine, which stays off until the application writes again.
+    async fn standby_takes_over(shop: &mut Shop) -> Result<()> {
+        let (primary, standby) = shop.synced_pair().await?;
+
+        shop.inject(primary, Fault::PowerCut).await?;
+        shop.counts().await?;
+        shop.repair()?;
+
+        shop.pair_where(|(new_primary, _)| new_primary == standby)
+            .await?;
+        shop.history()?
+            .check()
+            .context("after the takeover")
+            .map(drop)
+    }
+
     /// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
     /// first one.
     #[tokio::test]
-    async fn random_sequences_of_faults_lose_no_write() -> Result<()> {
+    async fn takeover_and_random_sequences_of_faults_lose_no_write() -> Result<()> {
         let mut shop = Shop::start(true).await?;
+        standby_takes_over(&mut shop).await?;
+
         let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
 
         // Both times outlast a lease.

@@ -58,6 +58,26 @@ fn every_test_that_the_tiers_name_exists() {
 }
 
 #[test]
+fn gate_has_a_test_of_each_promise() {
+    let manual =
+        std::fs::read_to_string(format!("{REPOSITORY}/docs/development/testing.md")).unwrap();
+    let tests = output(Command::new(std::env::current_exe().unwrap()).arg("--list"));
+
+    let mut promises = BTreeSet::new();
+    for row in manual.lines() {
+        let ["|", promise, "|", name, "|", "gate", ..] = row.split(' ').collect::<Vec<_>>()[..]
+        else {
+            continue;
+        };
+        let listed = format!("gate::{}: test", name.trim_matches('`'));
+        assert!(tests.contains(&listed), "{name} is not in the gate");
+        promises.insert(promise);
+    }
+
+    assert_eq!(promises, ["1", "2", "3", "4", "5"].into());
+}
+
+#[test]
 fn the_summary_counts_skips_and_explains_retries_and_failures() {
     let report = tempfile::NamedTempFile::new().unwrap();
     let cases = r#"<testsuites><testsuite>
