@@ -25,42 +25,53 @@ def reason(errors: str) -> list[str]:
 
 
 @dataclass
-class Results:
-    """The tests that were started, and what happened to them."""
+class Outcome:
+    """What happened to a test that was started."""
 
-    passed: int = 0
-    failed: list[str] = field(default_factory=list)
-    skipped: Counter[str] = field(default_factory=Counter)
-    retried: list[str] = field(default_factory=list)
+    name: str
+    seconds: float
+    # The lines that say why it has failed; None if it has not.
+    failure: list[str] | None = None
+    # True if a signal has ended it, as when the run is interrupted.
+    was_signaled: bool = False
+    # What it lacks, if it was skipped.
+    missing: str | None = None
+    # Why earlier attempts have failed.
+    retries: list[str] = field(default_factory=list)
 
-    @classmethod
-    def read(cls, report: Path) -> "Results":
-        results = cls()
-        for case in ElementTree.parse(report).iter("testcase"):
-            errors = case.findtext("system-err", "")
-            name = f"{case.get('classname')} {case.get('name')}"
-            if case.findall("failure") or case.findall("error"):
-                results.failed.append("\n      ".join([name, *reason(errors)]))
-            elif skip := SKIP.search(errors):
-                results.skipped[skip[1]] += 1
-            else:
-                results.passed += 1
-            for attempt in case.findall("flakyFailure") + case.findall("flakyError"):
-                results.retried.append(f"{name}: {attempt.get('message') or attempt.get('type')}")
-        return results
 
-    def print(self) -> None:
-        skips = [f"{count:3}  {need}" for need, count in self.skipped.most_common()]
-        for heading, lines in [
-            ("Skipped tests, by the first thing that they lack:", skips),
-            ("These tests passed only on a retry, and need a fix:", self.retried),
-            ("These tests failed:", self.failed),
-        ]:
-            if lines:
-                print(f"\n{heading}", *lines, sep="\n  ")
-        print(f"\n{self.passed} passed, {len(self.failed)} failed, {sum(self.skipped.values())} skipped")
+def read_report(report: Path) -> list[Outcome]:
+    outcomes = []
+    for case in ElementTree.parse(report).iter("testcase"):
+        errors = case.findtext("system-err", "")
+        outcome = Outcome(f"{case.get('classname')} {case.get('name')}", float(case.get("time", "0")))
+        if failures := case.findall("failure") + case.findall("error"):
+            outcome.failure = reason(errors) or [failures[0].get("type", "")]
+            outcome.was_signaled = "abort" in failures[0].get("type", "")
+        elif skip := SKIP.search(errors):
+            outcome.missing = skip[1]
+        for attempt in case.findall("flakyFailure") + case.findall("flakyError"):
+            outcome.retries.append(attempt.get("message") or attempt.get("type", ""))
+        outcomes.append(outcome)
+    return outcomes
+
+
+def print_summary(outcomes: list[Outcome], further_counts: str = "") -> None:
+    skipped = Counter(outcome.missing for outcome in outcomes if outcome.missing)
+    retried = [f"{outcome.name}: {retry}" for outcome in outcomes for retry in outcome.retries]
+    failed = ["\n      ".join([outcome.name, *outcome.failure]) for outcome in outcomes if outcome.failure]
+    for heading, lines in [
+        ("Skipped tests, by the first thing that they lack:", [f"{count:3}  {need}" for need, count in skipped.most_common()]),
+        ("These tests passed only on a retry, and need a fix:", retried),
+        ("These tests failed:", failed),
+    ]:
+        if lines:
+            print(f"\n{heading}", *lines, sep="\n  ")
+
+    skips = sum(skipped.values())
+    print(f"\n{len(outcomes) - len(failed) - skips} passed, {len(failed)} failed, {skips} skipped{further_counts}")
 
 
 if __name__ == "__main__":
     print(f"\nThe time and output of each test: {sys.argv[1]}")
-    Results.read(Path(sys.argv[1])).print()
+    print_summary(read_report(Path(sys.argv[1])))

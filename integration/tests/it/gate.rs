@@ -2,5 +2,6 @@
 
 mod architecture;
 mod interfaces;
+mod test_parts;
 mod test_runner;
 mod upgrade;
