@@ -15,6 +15,7 @@ mod explain;
 mod failure;
 mod lifecycle;
 pub(crate) mod run;
+mod silence;
 mod steps;
 pub(crate) mod story;
 
@@ -22,6 +23,7 @@ pub(crate) use self::build::plan_build;
 pub(crate) use self::failure::job_failure;
 pub(crate) use self::lifecycle::waiting_step;
 pub(crate) use self::run::plan_runs;
+pub(crate) use self::silence::command_deadlines;
 pub(crate) use self::steps::{
     STARTING_STEPS, plan_step, steps_of_deployment, switch_deadline, switching_steps, with_release,
     with_services,

@@ -22,7 +22,7 @@ use common::time::Timestamp;
 use crate::action::Action;
 use crate::applications::{plan_rollback, plan_warm};
 use crate::instances::{Candidates, placement_deadlines, plan_observations, plan_placement};
-use crate::jobs::{plan_build, plan_runs, plan_step, switch_deadline};
+use crate::jobs::{command_deadlines, plan_build, plan_runs, plan_step, switch_deadline};
 use crate::node_reports::NodeReports;
 use crate::nodes::{SilenceTracker, silence_deadlines};
 use crate::plan_builder::{PlanBuilder, Reachability};
@@ -308,4 +308,5 @@ fn deadlines_of(
         .into_iter()
         .chain(warm)
         .chain(placement_deadlines(state, application, elected))
+        .chain(command_deadlines(state, application, elected))
 }

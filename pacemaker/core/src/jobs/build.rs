@@ -13,6 +13,7 @@ use common::toolchain::ToolSpec;
 
 use super::failure::job_failure;
 use super::run;
+use super::silence::are_commands_lost;
 use super::steps::StepContext;
 use crate::action::Action;
 use crate::instances::truncated;
@@ -36,11 +37,13 @@ pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) 
             outcome(new_plan, job.job.id, builder, is_release)
         }
         // The release commands may have done anything, and may still be running.
-        Some(builder) if is_release => Some(Action::FailBuild {
-            job: job.job.id,
-            node: builder,
-            failure: interrupted(),
-        }),
+        Some(builder) if is_release => {
+            are_commands_lost(new_plan, builder).then(|| Action::FailBuild {
+                job: job.job.id,
+                node: builder,
+                failure: interrupted(),
+            })
+        }
         None | Some(_) if is_release => assign_release(new_plan, job),
         None | Some(_) => assign(new_plan, job),
     }
@@ -107,7 +110,7 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     })
 }
 
-pub(super) fn can_build(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
+fn can_build(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
     new_plan
         .state
         .nodes

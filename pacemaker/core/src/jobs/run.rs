@@ -17,7 +17,8 @@ use common::secret::Secret;
 use common::time::Span;
 use serde::{Deserialize, Serialize};
 
-use super::build::{can_build, outcome};
+use super::build::outcome;
+use super::silence::are_commands_lost;
 use crate::action::Action;
 use crate::limits::{NAME_MAX_CHARACTERS, RUNS_PER_APPLICATION_MAX};
 use crate::log_command::{AuditMessage, LogCommand};
@@ -126,7 +127,7 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
         let node = record.builder?;
         let is_gone = match application.versions.get(&record.job.version_number) {
             None => Some("its release was removed while it was running"),
-            Some(_) if !can_build(new_plan, node) => Some(LOST),
+            Some(_) if are_commands_lost(new_plan, node) => Some(LOST),
             Some(_) => None,
         };
         match is_gone {

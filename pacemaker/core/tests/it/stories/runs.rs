@@ -2,6 +2,7 @@
 
 use common::id::{JobId, NodeId};
 use common::job::{JobKind, JobState, StepName};
+use common::node::NodeState;
 use pacemaker_core::command::{AbortJob, Command, DeleteApplication, RejectionCode, StartRun};
 
 use super::{hello, job_of};
@@ -72,6 +73,21 @@ fn command_whose_node_is_lost_has_failed_and_is_not_run_again() {
         "{}",
         failure.message
     );
+}
+
+#[test]
+fn command_survives_a_node_that_is_silent_for_a_few_seconds() {
+    let mut world = World::new(2, 2);
+    let target = world.deploy_ok(&hello(1));
+    let node = instance_node(&world);
+    let job = job_of(&world.apply(&run(target, node)).unwrap());
+
+    world.hearts.get_mut(&node).unwrap().is_connected = false;
+    world.run_for(10_000);
+    assert_eq!(world.state.node(node).unwrap().state, NodeState::Down);
+    world.hearts.get_mut(&node).unwrap().is_connected = true;
+
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
 
 #[test]

@@ -82,6 +82,31 @@ fn failed_migration_changes_nothing() {
 }
 
 #[test]
+fn migration_survives_a_node_that_is_silent_for_a_few_seconds() {
+    let mut world = World::new(3, 3);
+    let (job, _) = world
+        .deploy(&with_release(hello(1)), Behaviour::Good, true)
+        .unwrap();
+    let migrating = |world: &World| {
+        let (node, _) = world
+            .hearts
+            .iter()
+            .find(|(_, heart)| heart.builds.contains_key(&(job, true)))?;
+        Some(*node)
+    };
+    world.eventually("the commands run", 60_000, |world| {
+        migrating(world).is_some()
+    });
+    let node = migrating(&world).unwrap();
+
+    world.hearts.get_mut(&node).unwrap().is_connected = false;
+    world.run_for(10_000);
+    world.hearts.get_mut(&node).unwrap().is_connected = true;
+
+    assert_eq!(world.finish(job).state, JobState::Succeeded);
+}
+
+#[test]
 fn commands_whose_node_is_lost_are_not_run_again() {
     let mut world = World::new(3, 3);
     let first = world.deploy_ok(&hello(1));

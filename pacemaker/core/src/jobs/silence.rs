@@ -1,0 +1,45 @@
+//! When the leader gives up a one-off or release command whose node has fallen silent.
+//!
+//! Ending its job also ends the command, as soon as the node is back.
+
+use common::id::NodeId;
+use common::node::Role;
+use common::time::Timestamp;
+
+use crate::limits::COMMAND_SILENCE_MAX;
+use crate::plan_builder::PlanBuilder;
+use crate::records::applications::Application;
+use crate::records::nodes::NodeRecord;
+use crate::state::State;
+
+/// True if the commands on a node are lost: it was removed, or has been silent for too long.
+pub(super) fn are_commands_lost(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
+    let Some(node) = new_plan.state.nodes.get(&node) else {
+        return true;
+    };
+    deadline_of(node, new_plan.reports.elected).is_some_and(|deadline| new_plan.now >= deadline)
+}
+
+/// The times at which an application's commands will count as lost, unless their nodes report again.
+pub(crate) fn command_deadlines(
+    state: &State,
+    application: &Application,
+    elected: Timestamp,
+) -> Vec<Timestamp> {
+    application
+        .runs
+        .iter()
+        .chain(&application.job)
+        .filter_map(|job| state.nodes.get(&state.jobs.get(job)?.builder?))
+        .filter_map(|node| deadline_of(node, elected))
+        .collect()
+}
+
+/// None while the node's heart reports. A new leader begins the wait again, because reports had nowhere to go.
+fn deadline_of(node: &NodeRecord, elected: Timestamp) -> Option<Timestamp> {
+    if !node.silent.contains(&Role::Heart) {
+        return None;
+    }
+    let last_sign = node.silent_since.unwrap_or(node.registered);
+    Some(last_sign.max(elected).after(COMMAND_SILENCE_MAX))
+}
