@@ -133,7 +133,7 @@ pub(crate) async fn wait_until(
         service,
     }: ServiceRef<'_>,
     action: &str,
-    is_reached: impl Fn(&ServiceView) -> bool,
+    mut is_reached: impl FnMut(&ServiceView) -> bool,
 ) -> CommandResult<ServiceView> {
     let mut is_spinning = false;
     loop {

@@ -1,14 +1,20 @@
 //! `pm service standby`: adds or removes the standby of a service.
 
+use std::time::{Duration, Instant};
+
 use clap::Args;
 use common::api::applications::ServiceView;
-use common::api::standby::{SET, StandbyRequest};
+use common::api::standby::{SET, StandbyRequest, StandbyView};
 use serde_json::json;
 
 use super::orders::{ServiceRef, wait_until};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
+
+/// How long a problem must last before the command fails. The cluster reports a server that has missed its checks for
+/// a few seconds, which a busy machine can cause, and withdraws that as soon as the server responds.
+const PROBLEM_PERSISTS: Duration = Duration::from_secs(15);
 
 /// Arguments of `pm service standby`.
 #[derive(Debug, Args)]
@@ -18,6 +24,28 @@ pub(crate) struct StandbyArguments {
     /// Remove the standby.
     #[arg(long)]
     off: bool,
+}
+
+/// Follows the views of a standby that is being added or removed.
+#[derive(Debug, Default)]
+struct StandbyProgress {
+    /// Since when each view has had a problem.
+    problem_since: Option<Instant>,
+}
+
+impl StandbyProgress {
+    /// True if the standby is gone or has its copy, or if a problem has lasted too long to wait for that.
+    fn has_ended(&mut self, standby: Option<&StandbyView>, now: Instant) -> bool {
+        let Some(standby) = standby else { return true };
+        if standby.has_copy() {
+            return true;
+        }
+        if standby.trouble.is_none() {
+            self.problem_since = None;
+            return false;
+        }
+        now.duration_since(*self.problem_since.get_or_insert(now)) >= PROBLEM_PERSISTS
+    }
 }
 
 /// Adds a standby and waits until it has a copy, or removes it.
@@ -34,12 +62,9 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
     connection
         .change(&SET, (application.id, name.clone()), &body, &action)
         .await?;
-    let has_ended = |service: &ServiceView| {
-        service
-            .standby
-            .as_ref()
-            .is_none_or(|one| one.has_copy() || one.trouble.is_some())
-    };
+    let mut progress = StandbyProgress::default();
+    let has_ended =
+        |service: &ServiceView| progress.has_ended(service.standby.as_ref(), Instant::now());
     let standby = wait_until(
         connection,
         ServiceRef::new(application.id, name),
@@ -60,4 +85,43 @@ pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -
         Some(standby) => format!("`{name}` has a standby: {}.", standby.summary),
         None => format!("`{name}` has no standby now."),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::id::NodeId;
+
+    use super::*;
+
+    fn joining(problem: Option<&str>) -> StandbyView {
+        StandbyView {
+            primary: NodeId(1),
+            node: None,
+            is_in_sync: false,
+            at: None,
+            awaits_takeover: false,
+            summary: String::new(),
+            trouble: problem.map(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn primary_that_is_silent_for_a_moment_does_not_fail_the_command() {
+        let silent = Some("the primary does not respond to the leader");
+        let start = Instant::now();
+        let mut progress = StandbyProgress::default();
+
+        let ended = [
+            (0, silent),
+            (4, None),
+            (10, silent),
+            (20, silent),
+            (25, silent),
+        ]
+        .map(|(second, problem)| {
+            progress.has_ended(Some(&joining(problem)), start + Duration::from_secs(second))
+        });
+
+        assert_eq!(ended, [false, false, false, false, true]);
+    }
 }
