@@ -111,8 +111,14 @@ async fn start_before(time: i64, released: Released) -> Result<DevProcess> {
 
 /// Checks the data that the sixth release has added.
 async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()> {
-    prints(dev, "cron history wiki stamp", &["succeeded"]).await?;
-    let output = dev.pm(&["cron", "log", "wiki", "stamp"]).await?.success()?;
+    let runs = json(dev, &["cron", "history", "wiki", "stamp"]).await?;
+    let run = runs
+        .as_array()
+        .into_iter()
+        .flatten()
+        .rfind(|run| run["state"] == "succeeded");
+    let run = run.with_context(|| format!("no run has succeeded: {runs}"))?["id"].to_string();
+    let output = dev.pm(&["cron", "log", &run]).await?.success()?;
     ensure!(!output.stdout.is_empty(), "{output:?}");
 
     answers(dev, "notes", "released").await?;
