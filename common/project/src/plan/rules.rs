@@ -167,7 +167,7 @@ impl Generation {
 
     /// The generation that the variables of a release record; none if it has no plan.
     pub fn of_release<'a>(variable: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
-        // Each variable refines the value with which older programs stop reading.
+        // Older programs read only the first one or two of these variables.
         let mut value = variable(PLAN)?;
         if value == SECOND_PLAN {
             value = variable(RULES).unwrap_or(value);

@@ -17,7 +17,11 @@ const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
 
 /// Imports an application as Gunicorn would, and exits. Gunicorn's own `--check-config` ignores `--pythonpath`, and
 /// waits for the threads that the import has started.
-pub(crate) const IMPORT_CHECK: &str = "python -c \"import os, gunicorn.arbiter, gunicorn.app.wsgiapp; \
+///
+/// `python -c` searches the working directory first, where a file `gunicorn.py` would hide the package. Gunicorn adds
+/// that directory itself.
+pub(crate) const IMPORT_CHECK: &str = "python -c \"import sys; sys.path = list(filter(None, sys.path)); \
+    import os, gunicorn.arbiter, gunicorn.app.wsgiapp; \
     gunicorn.arbiter.Arbiter.run = lambda _: os._exit(0); gunicorn.app.wsgiapp.run()\" --preload";
 
 /// The command that serves an application.
