@@ -24,7 +24,11 @@ fn write_threaded(dev: &DevProcess, source: &str) -> Result<String> {
     write(
         dev,
         "shop",
-        &[("requirements.txt", "gunicorn\n"), ("app.py", source)],
+        &[
+            ("requirements.txt", "gunicorn\n"),
+            ("app.py", source),
+            ("gunicorn.py", "workers = 1\n"),
+        ],
     )
 }
 
@@ -65,6 +69,18 @@ async fn postinstall_runs_once_in_each_build_also_with_cached_packages() -> Resu
             "{output:?}"
         );
     }
+
+    // This script fails if it meets its own earlier result.
+    write(
+        &dev,
+        "shop",
+        &[(
+            "generate.sh",
+            "set -e; set -C; mkdir -p node_modules; echo -n fourth >node_modules/client; : >>runs",
+        )],
+    )?;
+    dev.pm(&["deploy", &project]).await?.success()?;
+    assert_eq!(body(&dev, "shop").await?, "fourth");
     dev.mark_passed();
     Ok(())
 }

@@ -192,12 +192,19 @@ impl PackageManager {
         );
         draft.prepare(install, reason);
 
-        // These scripts can read and write any file of the project. Older nodes do not set the variable, and so repeat
-        // them after every installation.
+        // These scripts can read any file of the project. The cached packages already have their earlier effects, on
+        // which a script may fail; a new installation then runs all of them.
+        let install_again = format!(
+            "rm -rf node_modules; {}; CACHE_HIT=false",
+            self.install_command()
+        );
         for name in scripts {
-            let command = self.command(&format!("run {name}"));
+            let command = format!(
+                "{WITH_DEV_PACKAGES} {}",
+                self.command(&format!("run {name}"))
+            );
             draft.arrange(
-                format!("[ \"${{CACHE_HIT:-}}\" = false ] || {WITH_DEV_PACKAGES} {command}"),
+                format!("[ \"${{CACHE_HIT:-}}\" != true ] || {command} || {{ {install_again}; }}"),
                 FILE,
             );
         }
@@ -222,11 +229,16 @@ impl PackageManager {
             return Vec::new();
         }
 
-        let runs_prepare = !matches!((self.name, self.major()), ("yarn", Some('2'..)));
+        let mut skipped = Vec::new();
+        if matches!((self.name, self.major()), ("yarn", Some('2'..))) {
+            skipped.push("prepare");
+        } else if script(package, "install").is_some() {
+            // `run install` includes its hooks.
+            skipped.extend(["preinstall", "postinstall"]);
+        }
         INSTALL_SCRIPTS
             .into_iter()
-            .filter(|name| script(package, name).is_some())
-            .filter(|name| runs_prepare || *name != "prepare")
+            .filter(|name| script(package, name).is_some() && !skipped.contains(name))
             .collect()
     }
 

@@ -15,8 +15,8 @@ fn scripts_run_again_also_in_the_first_generation() {
     assert_has(
         &plan,
         &[
-            "= false ] || env NODE_ENV=development npm run postinstall",
-            "= false ] || env NODE_ENV=development npm run prepare",
+            " != true ] || env NODE_ENV=development npm run postinstall",
+            " != true ] || env NODE_ENV=development npm run prepare",
         ],
     );
 }
