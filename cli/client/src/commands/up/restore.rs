@@ -182,16 +182,16 @@ impl Restore {
                 .await;
             removed.map_err(connection.failed(format!("remove node {node}")))?;
         }
-        let is_complete = services::restore_missing(connection, self.checked.created_at).await?;
+        let is_complete = services::restore_missing(connection, self.checked.created_at).await;
 
-        // Also if a service is missing: the others are in use, and the cluster's backups would pause for an hour.
+        // Also if a service is missing, or after an error: the others are in use, and the cluster's backups would pause for an hour.
         if let Err(error) = resume_backups(connection).await {
             connection.warn(format!(
                 "could not back up the restored cluster: {}",
                 error.reason
             ));
         }
-        Ok(is_complete)
+        is_complete
     }
 
     /// The old nodes that are down. One that has found the new pacemakers stays, with its data.

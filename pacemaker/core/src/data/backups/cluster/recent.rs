@@ -77,7 +77,7 @@ impl State {
     pub fn unsaved_change(&self, now: Timestamp) -> Option<Generation> {
         let backups = &self.cluster_backups;
         let (_, last) = backups.every.zip(backups.kept.last())?;
-        // A restored cluster waits for its first backup, which follows when its data is back.
+        // A restored cluster waits for its first backup, which follows when the restores of its data have ended.
         let is_restoring = backups
             .paused_until
             .is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
