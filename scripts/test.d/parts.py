@@ -99,7 +99,7 @@ def print_times(journal: Journal) -> None:
 def print_result(journal: Journal, tests: list[str]) -> None:
     print_times(journal)
     source = state_of_source()
-    if outdated := sum(journal.sources.get(test, source) != source for test in tests):
+    if outdated := sum(journal.sources[test] != source for test in tests if test in journal.outcomes):
         print(f"\n{outdated} results are from before the last change of a file.")
     if journal.repeated:
         print(f"\n{len(journal.repeated)} tests were run again without a change. Only their last results count.")
@@ -125,12 +125,18 @@ def main(directory: Path, choice: str, options: list[str]) -> bool:
     journal_path = directory / "journal.json"
     journal = Journal() if choice == "new" else Journal.read(journal_path)
     journal.write(journal_path)
+    for old_report in directory.glob("part-*.xml") if choice == "new" else []:
+        old_report.unlink()
 
     for number, part in parts.items():
         due = [test for test in part if choice != "continue" or test not in journal.outcomes]
         if not due:
             continue
         print(f"\nPart {number} of {PARTS}: {len(due)} tests", flush=True)
+        # Earlier results must not stand in for tests that this run does not reach.
+        for test in due:
+            journal.outcomes.pop(test, None)
+        journal.write(journal_path)
         report = directory / "junit.xml"
         report.unlink(missing_ok=True)
         source = state_of_source()
@@ -144,7 +150,7 @@ def main(directory: Path, choice: str, options: list[str]) -> bool:
                 journal.add(outcome, source)
         journal.write(journal_path)
         if report.exists():
-            report.rename(directory / f"part-{number}.xml")
+            report.rename(directory / f"part-{number}-{time.time_ns()}.xml")
         if not is_finished:
             break
 
