@@ -243,7 +243,10 @@ mod tests {
         ] {
             for state in ["success", "failure", "queued"] {
                 let mut unrelated = workflow(2, state);
-                unrelated["event"] = json!(event);
+                unrelated
+                    .as_object_mut()
+                    .unwrap()
+                    .insert("event".into(), json!(event));
                 let jobs = || vec![check_run(2, state)];
 
                 let alone = Checks::from_lists(&[unrelated.clone()], jobs());

@@ -127,7 +127,7 @@ pub const MESSAGE_MAX_BYTES: usize = 1024;
 /// The time limit of all prepare commands of a build together.
 pub const BUILD_TIMEOUT: Span = Span::seconds(30 * 60);
 /// How long a node may be silent before its one-off and release commands are given up. No other node can take them
-/// over, so nothing is gained by ending a migration because its machine was busy, or its agent restarted.
+/// over, so nothing is gained by ending a migration because its machine was busy.
 pub const COMMAND_SILENCE_MAX: Span = Span::seconds(20);
 /// Actions in one tick. One log entry stays far below a megabyte, and the first observations of a large cluster are
 /// spread over several.

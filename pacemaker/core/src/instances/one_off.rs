@@ -187,9 +187,10 @@ impl State {
         let mut version = version.clone();
         let mut credentials = version.service_credentials();
         let mut services = version.spec.services.clone();
-        let named = match purpose {
-            ClientPurpose::UserWithoutName => &[],
-            _ => application.services.as_slice(),
+        let named = if purpose == ClientPurpose::UserWithoutName {
+            &[]
+        } else {
+            application.services.as_slice()
         };
         for service in named {
             let is_left_out = services.iter().all(|one| one.name != service.name);
