@@ -12,7 +12,7 @@ use crate::languages::version::VersionSource;
 use crate::plan::draft::{Command, Draft, Program};
 use crate::{Rule, Source, toml_text};
 
-pub(crate) use server::{IMPORT_CHECK, flask_application};
+pub(crate) use server::flask_application;
 
 const VERSION: VersionSource = VersionSource {
     plugin: runtime::PYTHON,

@@ -174,6 +174,15 @@ const APP: &str = "APP";
 /// The command for a server that is only known after the build, which writes this script.
 pub(crate) const BUILT_SERVER: &str = "sh .server/start";
 
+/// The command that imports an application as Gunicorn would, and exits. Gunicorn's own `--check-config` ignores
+/// `--pythonpath`, and waits for the threads that the import has started.
+///
+/// `python -c` searches the working directory first, where a file `gunicorn.py` would hide the package. Gunicorn adds
+/// that directory itself.
+pub(crate) const IMPORT_CHECK: &str = "python -c \"import sys; sys.path = list(filter(None, sys.path)); \
+    import os, gunicorn.arbiter, gunicorn.app.wsgiapp; \
+    gunicorn.arbiter.Arbiter.run = lambda _: os._exit(0); gunicorn.app.wsgiapp.run()\" --preload";
+
 /// The ending of a guess in the plan.
 const GUESS: &str = " (a guess)";
 

@@ -6,6 +6,7 @@ use common::manifest::runtime;
 use crate::languages::dependencies::Dependencies;
 use crate::languages::frameworks::{self, ASGI};
 use crate::pattern::pattern;
+use crate::plan::draft::IMPORT_CHECK;
 use crate::{Rule, Source};
 
 /// Modules that usually contain the application, the most likely first.
@@ -14,15 +15,6 @@ const MODULES: [&str; 5] = ["wsgi.py", "asgi.py", "app.py", "main.py", "server.p
 const SCRIPTS: [&str; 3] = ["run.py", "application.py", "manage.py"];
 /// Packages whose applications are not the project's.
 const NOT_SERVED: [&str; 5] = ["test", "tests", "docs", "examples", "scripts"];
-
-/// Imports an application as Gunicorn would, and exits. Gunicorn's own `--check-config` ignores `--pythonpath`, and
-/// waits for the threads that the import has started.
-///
-/// `python -c` searches the working directory first, where a file `gunicorn.py` would hide the package. Gunicorn adds
-/// that directory itself.
-pub(crate) const IMPORT_CHECK: &str = "python -c \"import sys; sys.path = list(filter(None, sys.path)); \
-    import os, gunicorn.arbiter, gunicorn.app.wsgiapp; \
-    gunicorn.arbiter.Arbiter.run = lambda _: os._exit(0); gunicorn.app.wsgiapp.run()\" --preload";
 
 /// The command that serves an application.
 pub(crate) struct WebServer {

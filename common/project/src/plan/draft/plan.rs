@@ -7,8 +7,7 @@ use common::toolchain::Tool;
 use serde_json::Value;
 
 use super::member::OWN_PROGRAMS;
-use super::{APP, BUILT_SERVER, Command, Draft, GUESS, Process, Program};
-use crate::languages::python::IMPORT_CHECK;
+use super::{APP, BUILT_SERVER, Command, Draft, GUESS, IMPORT_CHECK, Process, Program};
 use crate::pattern::pattern;
 
 impl Draft {
