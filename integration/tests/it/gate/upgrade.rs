@@ -122,7 +122,11 @@ async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()
     ensure!(!output.stdout.is_empty(), "{output:?}");
 
     answers(dev, "notes", "released").await?;
-    prints(dev, "service export notes check", &["released"]).await?;
+    let shell = ["service", "shell", "notes", "check"];
+    let copy = integration::PmOutput::with_input(&dev.config_home(), &shell, "TABLE notes;\n")
+        .await?
+        .success()?;
+    ensure!(copy.stdout.contains("released"), "{copy:?}");
 
     prints(dev, "why broken", &["MAIL_FROM"]).await?;
     prints(dev, "env set broken MAIL_FROM=shop@example.test", &[]).await?;
