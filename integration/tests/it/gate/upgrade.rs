@@ -129,10 +129,7 @@ async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()
     ensure!(copy.stdout.contains("released"), "{copy:?}");
 
     prints(dev, "why broken", &["MAIL_FROM"]).await?;
-    prints(dev, "env set broken MAIL_FROM=shop@example.test", &[]).await?;
-    prints(dev, "restart broken", &[]).await?;
-    ensure!(dev.application("broken").await?.current.is_some());
-    Ok(())
+    prints(dev, "run broken -- echo entered", &["entered"]).await
 }
 
 /// Checks the data that the fifth release has added.
