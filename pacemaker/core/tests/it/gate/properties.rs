@@ -48,6 +48,8 @@ fn round_trip(state: &State) -> State {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(rounds(128, 256, 256)))]
+
     #[test]
     fn replaying_the_log_gives_the_same_state(ops in ops(OPS)) {
         let machine = finish(&ops);
