@@ -136,7 +136,7 @@ async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()
 async fn has_protection(dev: &DevProcess) -> Result<()> {
     // Its page is the number of its rows.
     answers(dev, "ledger", "2").await?;
-    prints(dev, "protect ledger", &["omar", "release 2, backup 1"]).await?;
+    prints(dev, "protect ledger", &["omar", "release 2", ", backup 1"]).await?;
     prints(dev, "protect ledger --restore 1 --yes", &[]).await?;
     answers(dev, "ledger", "1").await
 }
