@@ -126,8 +126,8 @@ pub const NODE_DESCRIPTION_MAX_BYTES: usize = 64 * 1024;
 pub const MESSAGE_MAX_BYTES: usize = 1024;
 /// The time limit of all prepare commands of a build together.
 pub const BUILD_TIMEOUT: Span = Span::seconds(30 * 60);
-/// How long a node may be silent before its one-off and release commands are given up. No other node can take them
-/// over, so nothing is gained by ending a migration because its machine was busy.
+/// The time without a report after which the leader fails a node's one-off and release commands. They cannot move to
+/// another node, so a shorter wait would only cancel migrations on busy machines.
 pub const COMMAND_SILENCE_MAX: Span = Span::seconds(20);
 /// Actions in one tick. One log entry stays far below a megabyte, and the first observations of a large cluster are
 /// spread over several.

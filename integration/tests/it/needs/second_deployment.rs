@@ -1,4 +1,4 @@
-//! What our plans must not change about a program, at its first deployment and at later ones.
+//! Checks that our build cache and our Gunicorn command do not change how an application behaves.
 
 use anyhow::Result;
 use integration::{DevProcess, PmOutput, Released, eventually};
@@ -94,6 +94,7 @@ async fn gunicorn_workers_have_their_threads_and_a_broken_import_is_refused() ->
     dev.pm(&["deploy", &project]).await?.success()?;
     sends_its_mail(&dev).await?;
 
+    // The delay is part of the test: without the import check, Gunicorn would listen while this import still runs.
     write_threaded(
         &dev,
         &format!("import time; time.sleep(1); import stripe\n{THREADED}"),

@@ -12,8 +12,8 @@ use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 
-/// How long a problem must last before the command fails. The cluster reports a server that has missed its checks for
-/// a few seconds, which a busy machine can cause, and withdraws that as soon as the server responds.
+/// The time for which the command tolerates a problem. On a busy machine, a server can miss its checks for a few
+/// seconds. The cluster reports that as a problem until the server responds again.
 const PROBLEM_PERSISTS: Duration = Duration::from_secs(15);
 
 /// Arguments of `pm service standby`.
